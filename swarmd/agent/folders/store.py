@@ -200,7 +200,9 @@ def add_to_store(incoming: Tree, store: Tree) -> None:
         if name.startswith(VERSION_PREFIX):
             _load(incoming, name, FolderVersion)
         elif not _CONTENT_NAME.fullmatch(name):
-            raise PreconditionError("only `swarmd up` fills this volume: name the folder's own")
+            raise PreconditionError(
+                "only `swarmd up` fills this volume: name the volume that has the folder's files"
+            )
     for name in names:
         incoming.move(name, store)
     record = _load(store, _RECORD, _Record) or _Record()

@@ -73,7 +73,7 @@ class ServiceDeployment:
         """Warn that manually set labels are removed, because the service has no route left."""
         if labels := ", ".join(self._dropped_labels):
             yield (
-                f"{self.sent.name} loses {labels}, set by hand, with its last route: set that "
+                f"{self.sent.name} has no route left, so it loses {labels}, set by hand: set that "
                 "again when it gets a route"
             )
 

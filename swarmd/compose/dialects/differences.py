@@ -23,8 +23,7 @@ _REASON_BY_KEY = {
     "extra_hosts": "Compose splits the addresses at commas: write an entry for each",
 }
 _DEFAULT_REASON = "Compose reads this as another value: if it has a literal $, write $$"
-#: For a command that Compose splits into different arguments than a stack does.
-_SPLIT_REASON = "Compose cuts this line into other words: write a list"
+_SPLIT_REASON = "Compose splits this command into different arguments: write a list"
 _VARIABLES_REASON = (
     "Compose gives {} another value. A stack keeps the quotes, comments and $ of an env_file, "
     "fills an empty variable from the client, and lets no empty value override"

@@ -104,7 +104,9 @@ class TakeOver:
             )
         origin.check_containers(loaded)
         if not self._service_names:
-            raise origin.refuse("the files have none of its services: give its own with --file")
+            raise origin.refuse(
+                "the files define none of its services: name its Compose files with --file"
+            )
         origin.check_uploads(loaded, _has_content)
 
     def _choose_image(
@@ -199,7 +201,7 @@ class TakeOver:
                 f"  volume {name} on {self._current_swarm.names(nodes)}"
                 for name, nodes in diverged.items()
             ),
-            "A take-over goes on with Compose's, and sets these aside",
+            "A take-over uses Compose's data, and keeps these volumes as old copies",
         ]
         return "\n".join(map(one_line, lines))
 
