@@ -1,23 +1,31 @@
 """Lists, moves, backs up and restores the volumes of all nodes.
 
-The invariant is that an operation never leaves a slot on partial data.  A node fills only new
-volumes (`steps`), and switches to them at the end, keeping the old data under another name
-(`local`).  The leader changes the slot's home in the commit that ends the last phase (`phases`).
-Until then a failure leaves the slot on the data that it had, and a switch that has begun keeps the
-slot stopped until it is finished or a user cancels it.  If the old home is down, the leader first
-waits for its lease to end (`_leases`).  `dispatcher` decides where a slot runs.
+The invariant is that an operation never leaves a replica with partial data.  A node writes copied
+or restored data only into new volumes (`steps`).  At the end it puts the new volumes in place, and
+keeps the old data under another name (`local`).  The leader assigns the replica to its new node in
+the commit that ends the last phase (`phases`).  If the operation fails earlier, the replica keeps
+the data that it had.  Once the node has begun to put the new volumes in place, the replica stays
+stopped until that work is finished or a user cancels it.  If the replica's old node is down, the
+leader first waits until that node can no longer be running the replica (`_leases`).  The package
+`dispatcher` decides where a replica runs.
 
 Terms:
 
     slot     one replica of a service, such as `db.1`; an operation's `subject` is that name
+    sticky   describes a service whose slots stay on the nodes that have their data
     home     the node that has a slot's volumes, and on which the slot therefore runs
     sharers  the services that share one home; one of them is its owner
     switch   the last phase of a move, restore or import, which puts the new volumes in place
+    session  a node's connection to the leader, over which the leader assigns work to the node
     lease    how long a home may run a slot without hearing from the leader
-    fence    what cuts a slot off from the network when the lease ends
+    fence    the mechanism that cuts a slot off from the network when its lease ends
+    mirror   a regularly updated copy of a slot's volumes on a second node
+    stamp    a small file beside a volume's data that says which copy of the volume this is
+    dump     the output of a backup command, such as `pg_dump`
     pool     the btrfs file system in which a node keeps mirrored volumes
     trial    a restore into temporary volumes, which tests a backup or a mirror
-    save     a snapshot or backup taken before a release; an undo restores it
+    save     a snapshot or backup taken before a deployment
+    undo     the restore of a save, as part of a rollback
 
 Decide (no I/O):
 
@@ -33,17 +41,17 @@ Decide (no I/O):
     recovery    forecasts how a slot's data comes back after a disaster
     _outages    computes when a home's outage began, and until when it has taken writes
     _leases     computes until when a home that is down may still run a slot
-    renewals    renews leases outside a session
+    renewals    renews a node's leases while it has no session, or before it stops
     departure   decides what becomes of the slots of a node that leaves the swarm
     phases      takes each operation through its phases
     _turns      decides which operations wait for others
     scratch     builds the temporary service into which a dump is loaded
     trial       starts a project's services on the volumes of a trial
-    protection  plans and judges the protection of a whole project
+    protection  plans a project's backups and mirrors, and checks that they suffice
     orders      builds the leader's orders for a node, and records the node's reports
     messages    defines the types of those orders and reports
     repository  locates the backups, and derives the password of each service
-    ancestry    tells the swarm's own backups from those of other swarms, also with the same id
+    ancestry    tells this swarm's backups from those of other swarms, even with the same id
     drains        drains a node once all its slots have been moved away
     former_names  lets backups follow their volumes when a service is renamed
     status      describes an operation to users, and finds what is wrong with the backups
@@ -51,17 +59,17 @@ Decide (no I/O):
 Act:
 
     loop        the leader's loop around `schedule`, `failover` and `phases`
-    runner      a node runs the operations that its session names
+    runner      a node runs the operations that the leader assigns to it
     dump_errors  hides a task's secrets in the errors of its dump commands
     steps       does a node's work in each phase
-    _dumped_files  empties the parts of a restored volume that a dump is to fill
-    images      fetches and holds the images of a slot that may come to this node
+    _dumped_files  deletes a database's files from a restored volume, before its dump is loaded
+    images      pulls the images of a slot that may come to this node, and keeps them
     local       checks this node's volumes, creates new volumes, and switches the slot to them
     anonymous   gives a task's anonymous volume a name
     transfer    copies volumes from one node to another
     archives    carries an import or export between a manager and the node
     mirrors     keeps a copy of a slot on a second node, by btrfs snapshots
-    stamps      keeps the stamps on the disks and the records of volumes in step
+    stamps      keeps each volume's stamp on disk consistent with the volume's record
     take_over   a node hands the data of Docker Compose's containers to a stack, and back
     catalog     a manager creates the repository, and lists backups
     repository_watch  the leader notices a repository that is gone, or keys that are refused

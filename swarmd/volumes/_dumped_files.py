@@ -1,4 +1,9 @@
-"""Empties the parts of a restored volume that a dump is to fill.  It uses only the Tree port."""
+"""Deletes a database's files from a restored volume, so that its dump can be loaded there.
+
+A *dump* is the output of a backup command such as `pg_dump`.  A volume may hold both a database and
+other files.  Before the dump is loaded, the database's paths (the *parts*) must be empty, while the
+paths that are mounted for other purposes are *spared*.  This module uses only the `Tree` interface.
+"""
 
 import posixpath
 from collections.abc import Collection, Iterator
@@ -64,7 +69,11 @@ def _ensure_present(volume: Tree, path: str, volume_name: str) -> Entry:
 
 
 def _list_dumped(volume: Tree, directory: str, spared: Collection[str]) -> Iterator[str]:
-    """Yield the outermost entries in a directory that neither are nor contain a spared path."""
+    """Yield the entries below `directory` that belong to the database.
+
+    A spared path is left out.  A directory that contains a spared path is replaced by its other
+    entries.
+    """
     for name in volume.list_names(directory):
         path = posixpath.normpath(f"{directory}/{name}")
         if path in spared:

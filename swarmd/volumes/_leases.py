@@ -1,11 +1,15 @@
 """Computes until when a slot may still run on a home that is down.  Pure.
 
-A node that is down may only be cut off, and then serves its own clients until its lease ends.  So
-no operation gives the slot another home before that, whoever has asked for it.
+A *slot* is one replica of a service, and its *home* is the node with its data.  A *lease* is the
+time for which the home may run the slot without hearing from the leader.  When the lease ends, the
+home *fences* the slot: it cuts the slot off from the network.
 
-By removing the node, or restoring the swarm without it, a user declares that its host is off.  That
-ends the wait for a long lease, which could keep a site down for hours.  The leader still waits for
-a short lease.
+A node that seems to be down may only have lost the leader, and then serves clients until its lease
+ends.  So no operation gives the slot another home before that time.
+
+If a user removes the node, or restores the swarm without it, the user declares that its host is
+off.  The leader then no longer waits for a long lease, which could keep a site down for hours.  It
+still waits if the lease ends soon enough (`Lease.is_short`).
 """
 
 from swarmd.dispatcher.control.homes import LEASE_MARGIN, leases_on
@@ -25,7 +29,7 @@ _REHOMING_ACTIONS = (Action.RESTORE, Action.IMPORT)
 
 
 def find_confirmed_fence(view: View, label: str, home: Node) -> Lease | None:
-    """Return the lease after which the home's kernel cuts the slot off, if it has confirmed one."""
+    """Return the slot's lease if the home has confirmed that it enforces the lease, or None."""
     record = view.failovers().get(label)
     return record.find_enforced_lease(home) if record else None
 

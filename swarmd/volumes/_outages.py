@@ -1,6 +1,8 @@
-"""Computes when the outage of a slot's home began, and until when it may have taken writes.
+"""Computes when the outage of a slot's home began, and until when the home accepted writes.
 
-Pure.
+A *slot* is one replica of a service, and its *home* is the node with its data.  An outage begins
+when that node goes down, or when its *pool* (the btrfs file system for mirrored data) fails.  A
+fail-over uses these times to tell how many writes a backup or a mirror lacks.  Pure.
 """
 
 from msgspec.structs import replace
@@ -45,9 +47,9 @@ def note_silence(
     """Update the record of a home that has a lease, and that this leader has not heard from yet.
 
     This sets `served_until` to the time at which the slot's copy became too old for a fail-over.
-    A leader that had heard from the home after that time would have withdrawn the lease.  The
-    lease is still there, so no leader has, however long the swarm was without a leader.  The home
-    was therefore fenced or off by then.
+    A leader that had heard from the home after that time would have withdrawn the lease, which is
+    the home's permission to run the slot.  The lease is still recorded, so no leader has heard from
+    the home since.  The home was therefore cut off from its clients, or switched off, by then.
     """
     find_copy = find_mirror_copy if record.is_for_mirror else find_last_backup
     copy = find_copy(view, (record.service, record.slot))

@@ -1,4 +1,9 @@
-"""Decides which operations wait for others, and for how long.  Pure."""
+"""Decides which operations wait for others, and for how long.  Pure.
+
+An operation is a move, backup or restore of a replica's volumes.  A *home* is the node that has
+those volumes.  An *undo* is the restore with which a rollback returns a stack to its data from
+before a deployment.  It consists of one operation for each home.
+"""
 
 from swarmd.dispatcher.control.restart import may_run
 from swarmd.model.cluster import HOUR
@@ -8,8 +13,8 @@ from swarmd.ports import Timestamp
 from swarmd.store.view import View
 from swarmd.volumes.requests import WaitError
 
-#: The longest that a release or a stopped stack waits for a home: two minutes.  A fail-over takes
-#: less.
+#: The longest that a deployment or a rollback waits for a home: two minutes.  A fail-over takes
+#: less time.
 _MAX_STACK_WAIT = HOUR // 30
 _ACTION_ORDER = list(Action)
 
@@ -21,7 +26,7 @@ class TurnError(WaitError):
 def make_wait_error(operation: Operation, other: Operation) -> WaitError:
     """Build the error with which an operation waits for `other`.
 
-    It names no other service, because callers and receivers limited to a stack read it.
+    The message names no other service, because users who may see only one stack read it too.
     """
     title = f"the {other.title}" if other.service == operation.service else "another operation"
     return TurnError(f"{title} comes first")
@@ -63,7 +68,8 @@ def check_undo(view: View, undo: Operation) -> None:
     No home of the stack switches to its restored data until all of them can.
     """
     if undo.phase is Phase.QUEUED:
-        # A service that the rollback has removed is no sharer, but may still use the volumes.
+        # A service that the rollback has removed no longer counts as sharing the home, but its
+        # tasks may still use the volumes.
         removed = (
             service_id
             for service_id in view.services_with_tasks()

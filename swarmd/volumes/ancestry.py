@@ -1,9 +1,10 @@
 """Tells a swarm's own backups from those of other swarms in the same repository.  Pure.
 
-A recovered or rebuilt swarm keeps its id, and begins an epoch.  If the swarm that it came from goes
-on, or is recovered a second time, the two are *twins*.  So each snapshot has a *mark* that names the
-swarm's id and epoch.  A former epoch's backups are a swarm's own up to the time at which it left
-that epoch, even those that its saved state did not know of.
+A swarm that is recovered, or rebuilt from a backup, keeps its id and begins a new *epoch*.  If the
+original swarm keeps running, or is recovered a second time, two swarms have the same id: they are
+*twins*.  So each restic snapshot has a *mark*, a tag `writer=SWARM_ID.EPOCH`.  A backup from a
+former epoch counts as this swarm's own if it was written before this swarm left that epoch, even if
+the restored state has no record of that backup.
 """
 
 from collections.abc import Mapping, Sequence
@@ -118,7 +119,7 @@ def list_deletable_snapshots(
 
 
 def find_foreign_ids(ancestry: Ancestry, backups: Sequence[Backup]) -> set[str]:
-    """Return the ids of the backups that a restore takes only if they are named.
+    """Return the ids of other swarms' backups, which are restored only if a user names them.
 
     A new swarm may take over from a swarm with another id.  So the backups which that swarm wrote
     before this swarm's first backup do not count as foreign.  `backups` are oldest first.

@@ -1,7 +1,9 @@
 """Finds the volume and the node of an import or export.  Pure.
 
-The volume is one that a sticky service mounts, or it is *unmounted*: its service is not deployed
-yet or any more, or it has the data from before a switch.  No task stops for an unmounted volume.
+An import or export copies a tar archive into or out of one volume.  Usually a sticky service mounts
+that volume: each of its *slots* (replicas, such as `db.1`) stays on its *home*, the node with its
+data.  Otherwise the volume is *unmounted*: its service is not deployed, or the volume holds old
+data that a move or restore has set aside.  No task is stopped for an unmounted volume.
 """
 
 import posixpath
@@ -110,9 +112,10 @@ def check_whole(view: View, reference: str, wanted: str, volume: str) -> None:
 
 
 def select_node(view: View, operation: Operation, constraints: Sequence[str]) -> Node:
-    """Choose the named node, or else the slot's home or a first home.  Raises SwarmError.
+    """Return the node that the user named, or else the slot's home, or else choose a new home.
 
-    `constraints` are those of a service that is not deployed.
+    `constraints` are the placement constraints of a service that is not deployed yet.  Raises
+    SwarmError.
     """
     if node := view.node(operation.node_id) or _find_home(view, operation):
         return node

@@ -78,7 +78,11 @@ async def _detect_interruption(timeout_s: Seconds | None) -> AsyncIterator[None]
 
 
 class ArchiveConnections:
-    """A node's connections, each kept while its session names the operation."""
+    """Keeps a node's connections from managers, each until its import or export has ended.
+
+    `operations` returns the operations that the leader currently assigns to this node.  An
+    operation's `run` is its unique id.
+    """
 
     def __init__(self, operations: Callable[[], Sequence[Operation]]) -> None:
         self._operations = operations

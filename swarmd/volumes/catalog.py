@@ -1,4 +1,9 @@
-"""A manager creates the swarm's repository, and lists the backups in it."""
+"""Creates the swarm's backup repository, and lists or deletes backups.  It runs on managers.
+
+The backup location has one restic repository for the swarm's own state, and one for each service.
+A backup belongs to one *slot*, which is a replica such as `db.1`.  Services that share volumes are
+backed up together, under the name of one of them, the *owner*.
+"""
 
 import asyncio
 from collections.abc import Sequence
@@ -43,7 +48,8 @@ class Catalog:
         """Create the repository of the swarm's state, or verify the password of the one there."""
         credentials = credentials_in(view, self._crypto, secret)
         location = LOCATION.parse(BACKUP_TO, location)
-        # A local directory must exist already: if it is missing, it may just not be mounted.
+        # The landmark is a path that must exist before restic runs.  A local directory that is
+        # missing may just not be mounted, so it must not be created.
         landmark = location if location.startswith("/") else ""
         repository = msgspec.structs.replace(
             state_repository(location, credentials), landmark=landmark

@@ -1,7 +1,9 @@
 """Decides what becomes of a node's data when the node leaves the swarm, or reboots.  Pure.
 
-A node that is the home of a slot may leave only by force.  Its mirrored slots then move first,
-which sends a last copy.  The other slots stay on its disk, and do not fail over.
+A *slot* is one replica of a service, and its *home* is the node with its data.  A node that is a
+home may leave only by force.  The slots that have a *mirror* (a copy on a second node) then move
+away first, with their latest writes.  The data of the other slots stays on the node's disk, and
+those slots do not fail over.  An *evacuation* is the same kind of move before a host shuts down.
 """
 
 from collections.abc import Iterator, Sequence
@@ -107,7 +109,7 @@ def plan_evacuation(
 
 
 def _interrupt_backups(view: View, move: Operation, now: Timestamp) -> Iterator[Change]:
-    """End the slot's backup or prune that keeps its move waiting.
+    """End any backup or prune of the slot that the move is waiting for.
 
     Nothing is lost by this, because the host's shutdown would end it anyway.
     """

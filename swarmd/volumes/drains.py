@@ -1,7 +1,9 @@
-"""Finishes a drain with data, whether or not its client is still there.  Pure.
+"""Drains a node after its replicas' data has been moved away.  Pure.
 
-A drain consists of moves that have `Operation.is_for_drain` set.  The node is drained when the last
-of them is done.  If one fails or is cancelled, the node keeps its availability.
+A node that holds the data of replicas is drained in two steps.  First their volumes are moved to
+other nodes, by moves that have `Operation.is_for_drain` set.  When the last move is done, the
+node's availability becomes `drain`.  If a move fails or is cancelled, the availability stays as it
+is.  The leader does this, so the drain goes on even if the user's command has ended.
 """
 
 from collections.abc import Iterator

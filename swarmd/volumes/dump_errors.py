@@ -1,4 +1,9 @@
-"""Hides a task's secrets in the error of a command that makes or loads its dump."""
+"""Hides a task's secrets in the error message of a backup or restore command.
+
+A backup can run a command in a task's container to dump a database, and a restore runs another
+command to load that dump.  If such a command fails, its output is shown to users, and may contain
+the task's secrets.
+"""
 
 import contextlib
 import re
@@ -22,8 +27,11 @@ ListTasks = Callable[[], Sequence[Local]]
 async def hide_task_secrets(
     memory: MemoryFiles, list_tasks: ListTasks, container_id: str
 ) -> AsyncIterator[None]:
-    """Mask a ProgramError with all secrets of the container's task: a command may read any."""
-    # The task may end with the command, and its files go with it.
+    """Mask the task's secrets in a ProgramError that is raised in the block.
+
+    All secrets of the task are masked, because a command in its container can read any of them.
+    """
+    # Read the secrets first: the task may end with the command, and its files are then deleted.
     secrets = await _find_secrets(memory, list_tasks(), container_id)
     try:
         yield

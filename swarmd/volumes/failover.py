@@ -1,13 +1,18 @@
-"""Restores a slot on another node when its host has died, if its service asks for that.  Pure.
+"""Restores a replica on another node when its host has died, if its service asks for that.  Pure.
 
-    1. While a fail-over is possible, the leader gives the slot a lease in the session of its home.
-    2. Once the home has set its fences, its node description names that lease.
-    3. When the home is down and the lease that it has named has ended, the mirror or the last
-       backup is restored, as by `volume restore --lost`.
+A *slot* is one replica, and its *home* is the node with its data.  A *lease* is the time for which
+the home may run the slot without hearing from the leader.  When the lease ends, the home *fences*
+the slot by cutting it off from the network.  A *mirror* is a copy of the data on a second node, and
+a *pool* is the btrfs file system that holds mirrored data.
 
-A record's lease changes only while its home is up, and each lease has an id.  So a slot never
-leaves a node that might not know of its lease.  If the home is up and its pool has failed, the
-lease is revoked, and the mirror is restored once the home has confirmed the revocation.
+    1. While a fail-over is possible, the leader sends the home a lease for the slot.
+    2. The home prepares the fence, and confirms the lease's id in its node description.
+    3. When the home is down and the confirmed lease has ended, the leader restores the mirror or
+       the last backup on another node, as `volume restore --lost` would.
+
+A lease changes only while the home is up, and each lease has an id.  So a slot never leaves a node
+that might not know of its lease.  If the home is up but its pool has failed, the leader revokes the
+lease, and restores the mirror once the home has confirmed the revocation.
 """
 
 from collections.abc import Iterator, Sequence
@@ -76,7 +81,7 @@ _DEFAULT_DELAY = 5 * _MINUTE
 #: The longest stop grace period in the lease of a mirrored slot.  Clients wait out that period, and
 #: mirrored data must withstand a power cut anyway.
 _MAX_MIRROR_GRACE = 5 * SECOND
-#: The delay for a host that has stopped its tasks in order, as before a reboot.
+#: The delay for a host that has stopped its tasks cleanly, as before a reboot.
 _REBOOT_DELAY = 30 * _MINUTE
 #: The delay for a mirrored slot after a power cut, when a host may boot late or check its disks.  A
 #: fail-over from a backup waits for `_REBOOT_DELAY` instead.
@@ -100,12 +105,13 @@ class Forecast(NamedTuple):
     backup: Backup | None = None
     #: nanoseconds from the moment at which the home is marked down, or its pool has failed
     delay: int = 0
-    #: the obstacle is that too few other nodes or managers are left
+    #: whether the obstacle is that too few other nodes or managers are left
     lacks_nodes: bool = False
-    #: the delay is longer because the home has stopped its tasks in order
+    #: whether the delay is longer because the home has stopped its tasks cleanly
     is_rebooting: bool = False
 
 
+#: The default for `contact`, which assumes that the leader hears from every node.
 _FULL_CONTACT = Contact()
 
 
@@ -515,7 +521,7 @@ def find_fence(view: View, service: Service, slot: int, home: Node) -> Lease | N
 
 
 def _has_vacated(view: View, service: Service, slot: int, home: Node) -> bool:
-    """Return whether the last task of one of the home's slots was stopped in order, for a reboot."""
+    """Return whether the last task of one of the home's slots was stopped cleanly, for a reboot."""
     for member, number in slots_at_home(view, service, slot):
         tasks = [task for task in tasks_in(view, member, number) if task.node_id == home.id]
         if tasks and max(tasks, key=lambda task: task.created_at).status.err == VACATED:

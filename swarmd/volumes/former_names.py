@@ -1,8 +1,10 @@
-"""Lets backups follow their volumes when a shared home gets another owner, as by a rename.  Pure.
+"""Keeps a volume's backups reachable when its service is renamed or replaced.  Pure.
 
-The new owner inherits the record of the last backup, which then names the former owner.  So any
-code that asks for a slot's last backup finds it.  New backups go to the repository of the new name.
-The repositories of former names are only read.
+Services that mount the same volumes share a *home*, the node with those volumes.  One of the
+services is the *owner*, and the backups are stored under its name.  If the owner changes, the new
+owner inherits the record of the last backup, and that record lists the former owner's name.  So any
+code that asks for the last backup finds it.  New backups go to the repository of the new name, and
+the repositories of former names are only read.
 """
 
 from collections.abc import Callable, Iterator, Mapping
@@ -115,9 +117,9 @@ def _make_inherited_record(
 
 
 def _transfer_loss(view: View, former: Operation, owner: Service) -> Iterator[Change]:
-    """Pass a pending loss to the new owner, and delete the former owner's obsolete records.
+    """Pass the record of lost data to the new owner, and delete the former owner's records.
 
-    A slot that has lost its node must wait for its restore under its new name too.
+    A replica whose node was lost must wait for its restore under its new name too.
     """
     label = home_label(owner.name, 1)
     service = view.service_named(former.service)
@@ -125,7 +127,7 @@ def _transfer_loss(view: View, former: Operation, owner: Service) -> Iterator[Ch
     if loss and loss.awaits_restore and not homes_of(view, label):
         yield PutLoss(record=replace(loss, service=owner.name))
     if service and view.spec(service).labels.get(SHARED_HOME) != owner.name:
-        return  # a rollback may return to it
+        return  # a rollback may make that service the owner again
     if former.has_ended:
         yield Delete(kind=Kind.OPERATION, id=former.id)
     if loss:

@@ -1,4 +1,9 @@
-"""A manager has a node check its disk and a repository, or make or enlarge its pool."""
+"""Both ends of the call with which a manager prepares a node for backups and mirrors.
+
+A *pool* is the btrfs file system in which a node keeps mirrored volumes.  A manager sends a
+`HostRequest` with `ask_host`, and the node answers it in `answer_host`.  The node can measure its
+disk and its volumes, test its access to a backup repository, and create or enlarge its pool.
+"""
 
 import asyncio
 from collections.abc import Mapping, Sequence

@@ -1,4 +1,9 @@
-"""A node fetches the images of a slot that is moving to it, or that may fail over to it."""
+"""A node fetches the images of a slot that is moving to it, or that may fail over to it.
+
+A *slot* is one replica of a service.  A node that keeps a mirror (a standby copy) of a slot's
+volumes also keeps the slot's images, so that a fail-over needs no registry.  To *hold* an image
+means to protect it from being pruned.
+"""
 
 import asyncio
 import contextlib
@@ -51,7 +56,7 @@ async def fetch_images(pre_pull: PrePull | None, images: Sequence[Sequence[Pull]
         for pull in pulls:
             if pre_pull is None or not (error := await pre_pull(pull)):
                 break
-        else:
+        else:  # every pull of this image has failed
             return f"image {short_image(pulls[0].image)} could not be fetched ({error})"
     return ""
 
@@ -75,8 +80,8 @@ class StandbyImages:
         #: why the last attempt at each pull's image failed
         self._failures: dict[Pull, str] = {}
         self._is_checked = False
-        self._fetch_bell = Bell()
-        self._report_bell = Bell()
+        self._fetch_wakeup = Bell()
+        self._report_wakeup = Bell()
         self._checking = asyncio.Lock()
         #: why a task of the slot would lack its image here
         self.problem = ""
@@ -87,7 +92,7 @@ class StandbyImages:
             self._images = images
             self._failures = {}
             self._is_checked = False
-            self._fetch_bell.ring()
+            self._fetch_wakeup.ring()
 
     async def run(self) -> None:
         """Fetch the images after each update, and whenever one is lost, until cancelled."""
@@ -95,7 +100,7 @@ class StandbyImages:
         retry_s = _FIRST_RETRY_S
         try:
             while True:
-                if await self._fetch_bell.wait(delay_s):
+                if await self._fetch_wakeup.wait(delay_s):
                     retry_s = _FIRST_RETRY_S
                 await self._check()
                 for pulls in self._images or ():
@@ -116,15 +121,16 @@ class StandbyImages:
         `report` takes the problem, or None if it is unknown, and returns the images to keep.
         """
         while True:
-            # A leader before 0.6 refuses this report, and learns the problem from each `Round`.
+            # A leader before 0.6 refuses this report, and learns of the problem from the
+            # mirror's regular reports instead.
             with contextlib.suppress(SwarmError):
                 self.update(await report(self.problem if self._is_checked else None))
-            if not await self._report_bell.wait(_CHECK_INTERVAL_S):
+            if not await self._report_wakeup.wait(_CHECK_INTERVAL_S):
                 missing_before = self._missing
                 await self._check()
                 newly_missing = set(self._missing) - set(missing_before)
                 if newly_missing:
-                    self._fetch_bell.ring()
+                    self._fetch_wakeup.ring()
 
     async def _fetch(self, pulls: Sequence[Pull]) -> str:
         """Return why the image could not be fetched, or ""."""
@@ -153,7 +159,7 @@ class StandbyImages:
                 if self._holder and not problem:
                     problem = self._holder.describe_failure(self._owner)
             if problem != self.problem or not self._is_checked:
-                self._report_bell.ring()
+                self._report_wakeup.ring()
             self.problem = problem
             self._is_checked = images is self._images  # `update` may have run meanwhile
 

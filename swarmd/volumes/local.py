@@ -1,7 +1,9 @@
-"""This node's volumes in an operation: checks them, makes new ones, and switches over.
+"""Checks this node's volumes for an operation, creates new ones, and puts those in place.
 
-The engine cannot rename a volume.  So a switch renames the directories below the volumes' names, or
-their links into the pool.
+A move, restore or import writes the data of a *slot* (one replica) into new, *incoming* volumes.
+The final *switch* puts that data in place, and keeps the old data as `NAME-before-TIME`.  The
+engine cannot rename a volume.  So the switch renames the volumes' data directories, or their
+symbolic links into the *pool*, the btrfs file system for mirrored data.
 """
 
 import posixpath
@@ -58,7 +60,8 @@ class LocalVolumes:
             if volume is None or await self._files.has_files(volume.path) is None:
                 if volume and volume.link:
                     raise PreconditionError(describe_missing_files(volume))
-                # The operation keeps these words, so they are also read after a restore.
+                # The operation's record keeps this message, so it must still be right after the
+                # user has restored the volume.
                 restore = advise_taking_backup(operation.subject)
                 raise PreconditionError(f"volume {name} is missing").with_steps(
                     restore._replace(purpose=f"{restore.purpose}, if it is still missing")
@@ -68,7 +71,10 @@ class LocalVolumes:
         return volumes
 
     async def _check_stamp(self, operation: Operation, volume: Volume) -> None:
-        """Raise if the volume is not the copy that the operation is to read."""
+        """Raise PreconditionError if the volume is not the copy that the operation is to read.
+
+        The volume's stamp, a small file beside its data, says which copy it is.
+        """
         for stamp in operation.source_stamps:
             if stamp.name == volume.name and await self._files.can_stamp(volume.mountpoint):
                 sighting = parse_stamp(stamp.name, await self._files.read_stamp(volume.mountpoint))
@@ -179,8 +185,9 @@ class LocalVolumes:
         incoming = await self.incoming(operation)
         existing = await self._index_volumes()
         if operation.adds_to_store:
+            # A store is the volume that holds the uploaded versions of a project's folder.
             store = await self._engine.create_volume(operation.volumes[0].name, {})
-            _check_usable(store, may_run=("",))  # any container may run with a store
+            _check_usable(store, may_run=("",))  # any container may be using it
             await self._files.edit([incoming[0].path, store.path], add_to_store)
             return ()
         renames: list[tuple[str, str]] = []

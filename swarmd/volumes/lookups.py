@@ -1,4 +1,9 @@
-"""Looks up homes and nodes in the records.  It needs none of the scheduler's code."""
+"""Looks up in the cluster's records which nodes hold data, and whether they can work.
+
+A *slot* is one replica of a service, and its *home* is the node with its volumes.  Services that
+mount the same volumes share one home.  A *pool* is a node's btrfs file system for mirrored data.
+This module imports none of the scheduler's code.
+"""
 
 from swarmd.lib.printable import quote_word
 from swarmd.model.features import OPERATIONS_LEVEL
@@ -11,8 +16,8 @@ from swarmd.store.find import refer_to_node
 from swarmd.store.marks import MANAGING
 from swarmd.store.view import View
 
-#: With fewer voters, one manager's death ends the quorum.  No lease is then renewed, so the slots
-#: that have one stop on all other hosts too.
+#: With fewer voters, one manager's death ends the quorum.  Slots that may fail over run only while
+#: a leader renews their leases, so they would then stop on all other hosts too.
 _MIN_VOTERS = 3
 
 

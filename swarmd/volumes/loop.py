@@ -1,6 +1,13 @@
 """Runs the leader's loop for volume operations, and answers the nodes' requests.
 
-The loop commits what `schedule`, `mirrors.plan`, `failover` and `phases` decide.
+An *operation* is a move, backup or restore of the volumes of one slot (a replica, such as `db.1`).
+A *mirror* keeps a copy of a slot's volumes on a second node, to which the slot can fail over.  A
+*save* is a copy of a stack's data from before a deployment, and an *undo* restores a save during a
+rollback.
+
+The pure modules `schedule`, `mirrors.plan`, `failover` and `phases` decide what to change, and this
+loop commits their decisions.  It reads the state with `store.view()`, which is a snapshot, or with
+the cheaper `store.glance()`, which is valid only until the next `await`.
 """
 
 import asyncio
@@ -53,6 +60,7 @@ _RETRY_INTERVAL_S: Seconds = 0.5
 #: How many slots are planned in one turn of the event loop.  A slot takes about a millisecond,
 #: mostly for the scheduler's filters.
 _SLOTS_PER_TURN = 10
+#: The default for `contact`, which assumes that the leader hears from every node.
 _FULL_CONTACT = Contact()
 _Decide = Callable[[View, Timestamp], Sequence[Change]]
 _PlanDeparture = Callable[[View, Node, str, Timestamp], tuple[Departure, list[Change]]]
@@ -72,13 +80,14 @@ class Operations:
         advance_saves: _Decide = nothing,
     ) -> None:
         self._advance_saves = advance_saves
-        #: whether an undo is open; it also waits for tasks, so any change wakes the loop
+        #: Whether a rollback is restoring a stack's data.  Its progress depends on the states of
+        #: tasks too, so any change to the store wakes the loop meanwhile.
         self._is_undoing = False
         self._store = store
         self._crypto = crypto
         self._contact = contact
-        self._bell = Bell()
-        #: when the schedules are checked next
+        self._wakeup = Bell()
+        #: when the schedules are checked next; 0 means at once
         self._due_at: Timestamp = 0
 
     async def run(self) -> None:
@@ -95,7 +104,7 @@ class Operations:
                     )
                     await asyncio.sleep(_RETRY_INTERVAL_S)
                     continue
-                if await self._bell.wait(max(0, self._due_at - self._store.now()) / SECOND):
+                if await self._wakeup.wait(max(0, self._due_at - self._store.now()) / SECOND):
                     await asyncio.sleep(_MIN_PASS_INTERVAL_S)
         finally:
             unwatch()
@@ -108,7 +117,7 @@ class Operations:
         ):
             self._due_at = 0
         if not self._due_at or self._is_undoing or self._store.glance().open_operations():
-            self._bell.ring()
+            self._wakeup.ring()
 
     async def _reconcile(self) -> None:
         """Advance open operations, then plan the backups, mirrors and fail-overs that are due."""
@@ -121,7 +130,8 @@ class Operations:
         if self._advance(self._store.view(), now):
             await self._commit(self._advance)
         if now >= self._due_at:
-            if due(self._store.view(), now):
+            scheduled_changes = due(self._store.view(), now)
+            if scheduled_changes:
                 await self._commit(due)
             self._due_at = (now // _MINUTE + 1) * _MINUTE
             await self._update_mirrors()
@@ -138,7 +148,8 @@ class Operations:
 
     async def _fail_over(self, now: Timestamp) -> None:
         time = self._store.time
-        # An older cold start belongs to an earlier leadership term of this process.
+        # A cold start is the first election after all managers were off.  If it was over a minute
+        # ago, it belongs to an earlier leadership term of this process.
         is_cold = now - time.cold_start_at < _MINUTE
         plan = partial(
             plan_failovers,
@@ -152,9 +163,11 @@ class Operations:
     async def _split_into_turns(
         self, recorded_labels: Iterable[str]
     ) -> AsyncIterator[Sequence[str]]:
-        """Yield the nodes' home labels and `recorded_labels`, a few in each turn of the event loop.
+        """Yield the keys of slots in small batches, and let other tasks run between the batches.
 
-        The state may change between two turns.  Such a change makes another pass due.
+        A slot's key is its home label, the node label that marks the node with its data.  The keys
+        are those on all nodes, and `recorded_labels`.  The state may change between two batches.
+        Such a change makes another pass due.
         """
         nodes = self._store.glance().nodes().values()
         home_labels = (label for node in nodes for label in node.homes)
@@ -167,8 +180,8 @@ class Operations:
     async def _carry_out(self, plan: Callable[[View, Timestamp], Step]) -> None:
         """Run the plan, and commit its changes if it has any.
 
-        Most plans change nothing.  One that does is computed again in the commit, on the state to
-        which it is written.
+        Most plans change nothing.  A plan that has changes is computed again in the commit, because
+        the state may have changed by then.
         """
         step = plan(self._store.view(), self._store.now())
         self._due_at = min(self._due_at, step.wake_at or self._due_at)
@@ -188,14 +201,14 @@ class Operations:
         )
 
     async def order(self, peer: Peer, payload: bytes) -> bytes:
-        """Answer a node's `Report` with the `Order` for its phase.  A deposed leader refuses."""
-        await self._commit(nothing)
+        """Return the leader's instructions (`Order`) for the phase that a node's `Report` names."""
+        await self._commit(nothing)  # this empty write fails unless this manager still leads
         return pack(
             order_for(self._store.view(), self._crypto, peer.node_id, unpack(payload, Report))
         )
 
     async def report(self, peer: Peer, payload: bytes) -> bytes:
-        """Commit a node's `Report`, and return an empty response."""
+        """Commit a node's progress in an operation, and return an empty response."""
         report = unpack(payload, Report)
 
         def decide(view: View, now: Timestamp) -> Sequence[Change]:
@@ -210,21 +223,27 @@ class Operations:
         return b""
 
     async def report_round(self, peer: Peer, payload: bytes) -> bytes:
-        """Commit a mirror's `Round`, and answer with an `Order` that lists its images."""
+        """Record the result of one update of a mirror (a `Round`).
+
+        The answer is an `Order` that lists the images which the mirror's node must keep ready.
+        """
         report = unpack(payload, Round)
         arrived_at = self._store.now()
         await self._commit(lambda view, _: accept_round(view, peer.node_id, report, arrived_at))
         return pack(make_mirror_order(self._store.glance(), self._crypto, peer.node_id, report.id))
 
     async def report_images(self, peer: Peer, payload: bytes) -> bytes:
-        """Commit what an `ImageReport` changes, and answer with an `Order` that lists the images."""
+        """Record whether a mirror's node has the slot's images, and answer with their list."""
         report = unpack(payload, ImageReport)
         if accept_images(self._store.glance(), peer.node_id, report):
             await self._commit(lambda view, _: accept_images(view, peer.node_id, report))
         return pack(make_mirror_order(self._store.glance(), self._crypto, peer.node_id, report.id))
 
     async def report_stamps(self, peer: Peer, payload: bytes) -> bytes:
-        """Commit what a node's `StampReport` changes, and return an empty response."""
+        """Record which copies of volumes a node has, and return an empty response.
+
+        The node reports their stamps.  A stamp is a file beside a volume that identifies the copy.
+        """
         report = unpack(payload, StampReport)
         node_id = NodeID(peer.node_id)
 
@@ -236,7 +255,7 @@ class Operations:
         return b""
 
     async def report_lost_saves(self, peer: Peer, payload: bytes) -> bytes:
-        """Commit a node's `LostSaves`, and return an empty response."""
+        """Record that a node has lost the snapshots of some saves, and return an empty response."""
         report = unpack(payload, LostSaves)
         await self._commit(lambda view, now: accept_lost_saves(view, peer.node_id, report, now))
         return b""
@@ -255,13 +274,17 @@ class Operations:
         return pack(extension)
 
     async def depart(self, peer: Peer, payload: bytes) -> bytes:
-        """Answer a node that wants to leave with a `Departure`.  The payload is its `run`."""
+        """Tell a node that wants to leave the swarm what becomes of its data (a `Departure`).
+
+        The payload is an id that identifies one forced leave.  An empty payload only asks for a
+        forecast.
+        """
         return await self._commit_departure(plan_departure, peer, payload)
 
     async def evacuate(self, peer: Peer, payload: bytes) -> bytes:
-        """Answer a node whose host is about to stop with a `Departure`.
+        """Move mirrored slots off a host that is about to stop, and answer with a `Departure`.
 
-        The payload is its `run`.
+        The payload is an id that stays the same in all calls of one shutdown.
         """
         return await self._commit_departure(plan_evacuation, peer, payload)
 
@@ -283,11 +306,11 @@ class Operations:
 def _concerns_copies(view: View, change: Touched) -> bool:
     """Return whether the change may affect a mirror, a fail-over or a save.
 
-    Most rounds of a mirror affect none of them.
+    Most updates of a mirror's copy affect none of the three.
     """
     if change.kind is Kind.STACK:
         return find_data(view, stack_in(change.id)) != NO_DATA
-    if change.kind is Kind.VOLUME:  # a save may wait for a decision about it
+    if change.kind is Kind.VOLUME:  # a pending save may be waiting for this volume
         record = view.volumes().get(change.id)
         return bool(record and find_data(view, record.stack).pending)
     if change.kind is Kind.MIRROR:

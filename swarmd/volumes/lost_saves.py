@@ -1,4 +1,9 @@
-"""Updates the records of saves when a node deletes or renames their copies.  Pure."""
+"""Updates the records of saves when a node deletes or renames their copies.  Pure.
+
+A *save* is a copy of a stack's data from before a deployment, which a rollback can restore (an
+*undo*).  For each node with data, a `SavedHome` names the btrfs snapshot or the *old copies*
+(volumes that were set aside) that hold the saved data.
+"""
 
 from collections.abc import Collection, Iterator, Sequence
 
@@ -33,7 +38,7 @@ def accept_removals(view: View, node_id: str, names: Collection[str]) -> list[Ch
 
     Afterwards, no undo relies on them.
     """
-    names = frozenset(names) - {""}  # a node may send any number
+    names = frozenset(names) - {""}  # a set, because the list may be very long
     if not names:
         return []
     changes: list[Change] = []

@@ -1,4 +1,10 @@
-"""What a node and the leader tell each other about operations and mirrors."""
+"""The messages between a node and the leader about volume operations and mirrors.
+
+An *operation* is a move, backup or restore of the volumes of a *slot* (one replica).  The leader
+sends an `Order` for each phase, and the node answers with `Report`s.  A *mirror* copies a slot's
+volumes from its *home* to a second node, the *target*, and each update of that copy is a *round*.
+In all messages, `id` names the operation or mirror, and `run` tells one attempt from the next.
+"""
 
 from collections.abc import Mapping
 
@@ -104,7 +110,7 @@ class ImageReport(Record, frozen=True, kw_only=True):
 
 
 class LostSaves(Record, frozen=True, kw_only=True):
-    """The saves that a node's pool lacks, or is about to delete."""
+    """Names the snapshots from before deployments that a node has lost, or is about to delete."""
 
     #: see `SavedHome.snapshot`
     snapshots: tuple[str, ...]

@@ -1,7 +1,9 @@
 """Builds the leader's orders for a node, and records the node's reports.  Pure.
 
-The session names a node's operations.  The node asks for the order of a phase when it begins the
-work, so credentials go only to a node that needs them now.
+An *operation* is a move, backup or restore of a replica's volumes, and runs in phases.  The leader
+first tells a node only which operations it takes part in.  When the node begins a phase, it asks
+for that phase's `Order`, which has the details.  So the credentials for backups go only to a node
+that needs them now.
 """
 
 from collections.abc import Sequence
@@ -88,8 +90,11 @@ def order_for(view: View, crypto: Crypto, node_id: str, report: Report) -> Order
     keep = value(labels, BACKUP_KEEP)
     stack = labels.get(NAMESPACE_LABEL, "")
     if find_data(view, stack).complete and node.feature_level >= SAVES_LEVEL:
+        # Keep the backups from before deployments for as long as a rollback may need them.
         keep = {**keep, "within": KEPT_DAYS + 1}
-    # An older manager would record no recovery, and then take marked backups for a twin's.
+    # A twin is another swarm with the same id, which writes to the same repository.
+    # An older manager would not record a recovery, and would then mistake this swarm's earlier
+    # backups for a twin's.
     has_ancestry = level_of(view.cluster) >= ANCESTRY_LEVEL
     # An older node would prune a twin's backups too.
     keeps_all = operation.is_check_only or (

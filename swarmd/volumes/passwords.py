@@ -1,7 +1,8 @@
 """Saves the swarm's state before any data that depends on its new generated secrets.  Pure.
 
-A generated secret exists only in the swarm's state.  Without it, a rebuilt swarm could not use the
-data in such a backup.
+A generated secret exists only in the swarm's state.  An example is a database's password.  If the
+database were backed up and the password were not, a swarm that is rebuilt from the backups could
+not use that data.
 """
 
 from collections.abc import Iterator

@@ -1,5 +1,10 @@
 """Takes each operation through its phases.  Pure.
 
+An *operation* works on the volumes of one *slot*, which is a replica such as `db.1`.  The slot's
+*home* is the node with its data.  `online` copies data while the slot runs, and `offline` while it
+is stopped.  `loading` feeds a database dump to a temporary *scratch* service, and `switching` puts
+the new volumes in place.
+
     move            online → stopping → offline → switching
     backup          online → (in stopped mode: stopping → offline)
     restore         online → (a dump: loading → unloading) → stopping → switching
@@ -8,8 +13,9 @@
     import          online → stopping → switching
     export, snapshot  the same phases as a backup
 
-A node fills only new volumes, and the home changes in the commit that ends the last phase.  So an
-operation that fails leaves the slot on the data that it had.  The exception is `must_finish`.
+A node writes only into new volumes, and the home changes in the commit that ends the last phase.
+So an operation that fails leaves the slot with the data that it had.  The exception is a switch
+that has begun (`Operation.must_finish`): the slot then stays stopped until the switch is complete.
 """
 
 from collections.abc import Iterator, Sequence
@@ -131,8 +137,8 @@ def fail_or_hold(view: View, operation: Operation, why: str, now: Timestamp) -> 
 def retry_or_fail(view: View, operation: Operation, why: str, now: Timestamp) -> list[Change]:
     """Queue an interrupted operation again, or fail it.
 
-    Only scheduled operations and saves are retried, and not once they have stopped the slot,
-    because each further attempt would be another outage.
+    Only scheduled operations, and the backups before a deployment (saves), are retried.  They are
+    not retried once they have stopped the slot, because each attempt would be another outage.
     """
     cannot_retry = (
         operation.retries >= _MAX_RETRIES or level_of(view.cluster) < OPERATION_RETRIES_LEVEL
@@ -435,8 +441,8 @@ def _enter_next_phase(view: View, operation: Operation, now: Timestamp) -> Itera
 def _needs_lease_end(operation: Operation, phase: Phase) -> bool:
     """Return whether the phase must not begin while a home that is down may still run the slot.
 
-    A backup is read while the lease runs out.  A mirror is read only afterwards, when it has all
-    that the home could send.
+    Such a home may run the slot until its lease ends.  A backup can be read meanwhile.  A mirror is
+    read only afterwards, because the home may still send it more writes.
     """
     if phase is Phase.ONLINE:
         return operation.reads_mirror

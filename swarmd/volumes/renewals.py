@@ -1,4 +1,9 @@
-"""Renews a node's leases without a session: by way of another manager, or before it stops.  Pure.
+"""Renews the leases of a node that has no session, or is about to stop.  Pure.
+
+A *lease* is the time for which a node may run a replica (a *slot*) without hearing from the leader.
+Normally the node's connection to the leader, its *session*, renews it.  A node that has lost its
+session can ask through another manager, and a node that is about to restart can ask for an
+extension.
 
 Only the leader grants a renewal, and it does so in a commit.  Normally, a leader counts a node's
 leases from the time at which the node was marked down.  They last longer if the node is down

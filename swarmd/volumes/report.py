@@ -1,4 +1,9 @@
-"""Lists and removes this node's volumes, and asks the nodes for that on behalf of a manager."""
+"""Both ends of the calls with which a manager lists, inspects or removes a node's volumes.
+
+Each request has three parts here: a public method that a manager calls, an `_answer_*` handler that
+runs on the asked node, and a `_*_local_*` method that does the work.  If the manager itself is the
+asked node, it does the work directly.
+"""
 
 import asyncio
 import contextlib
@@ -233,7 +238,7 @@ class VolumeReports:
             with contextlib.suppress(SwarmError, OSError):  # the list shows missing sizes
                 async with asyncio.timeout(MEASURE_S), self._measuring:
                     sizes = dict(await self._engine.volume_sizes())
-                    for volume in volumes:  # the engine measures only the link
+                    for volume in volumes:  # of a mirrored volume, the engine sees only a link
                         if volume.link and self._files:
                             sizes.pop(volume.name, None)
                             sizes[volume.name] = await self._files.size(volume.path)
@@ -290,7 +295,10 @@ class VolumeReports:
     async def collect_writers(
         self, view: View, node_ids: Collection[NodeID], *, with_stopped: bool = False
     ) -> Mapping[NodeID, Sequence[Writer]]:
-        """Collect `Engine.list_writers` from the nodes that answer.  Older ones are skipped."""
+        """Ask these nodes for their containers that write to volumes or host paths.
+
+        See `Engine.list_writers`.  Nodes that do not answer, or are too old, are left out.
+        """
         by_node: dict[NodeID, Sequence[Writer]] = {}
         identity = self._identity()
 

@@ -1,10 +1,12 @@
 """Locates the backups, and derives the passwords that open them.  Pure.
 
 Below the swarm's location, `swarm` is the repository of its state, and `services/NAME` that of a
-service.  A service's password is derived from the swarm's, so a worker can read only what it runs.
+service.  A service's password is derived from the swarm's, so a worker can read only the backups
+of the services that it runs.
 
-restic saves either a command's output or files.  So a dump may be followed by a second snapshot,
-with the volumes that it does not cover.  Only both together are a backup.
+A *dump* is the output of a backup command such as `pg_dump`.  One restic snapshot holds either a
+dump or files.  So a dump may be followed by a second snapshot, with the volumes that the dump does
+not cover.  Only both together are a backup.  A *slot* is one replica of a service, such as `db.1`.
 """
 
 import hmac
@@ -103,7 +105,10 @@ def location_of(view: View) -> str:
 
 
 def last_good(view: View, operation: Operation) -> Backup | None:
-    """Return the last good backup in a backup's record, unless the swarm's location has changed."""
+    """Return the last successful backup that a backup operation records, or None.
+
+    A backup does not count if the swarm has changed its backup location since.
+    """
     backup = operation.backup
     return backup if backup and backup.location == location_of(view) else None
 

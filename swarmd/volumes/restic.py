@@ -1,12 +1,12 @@
-"""Implements the Archive port by running restic.
+"""Implements the `Archive` interface, which stores backups, by running restic.
 
 A snapshot of volumes has the directories `NAME/_data`, and any other snapshot has the single file
-`dump`.  A dump passes from the engine to restic through `swarmd pipe`, and never through the
-daemon.
+`dump`.  The output of a backup command passes from its container to restic through the helper
+process `swarmd pipe`, and never through the daemon.
 
 `restic unlock` removes a lock at once if it has this host's name and its process is absent here.
-But twins and clones share their names.  So a restic that takes or removes locks runs under a host
-name that no other machine has.
+But cloned or rebuilt machines may have the same host name.  So a restic that takes or removes locks
+runs under a host name that no other machine has.
 """
 
 import asyncio
@@ -149,8 +149,8 @@ class Restic:
         environment = dict(repository.environment)
         if not tries_password:
             del environment[PASSWORD]
-        # The landmark is left out, because each check of it on a hung mount would block a thread
-        # forever.
+        # Leave out the landmark, the local path that `_run` checks first.  On a hung mount, each
+        # such check would block a thread forever.
         probed = Repository(location=repository.location, environment=environment)
         ended = await self._run_with_timeout(probed, OPEN_S, "cat", "config", "--no-lock")
         if tries_password or not any(_NO_PASSWORD in line for line in ended.errors):

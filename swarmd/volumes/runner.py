@@ -1,8 +1,10 @@
-"""A node runs the operations that its session names, and ends those that it no longer names.
+"""Runs the volume operations that the leader assigns to this node, and cancels withdrawn ones.
 
-Work continues without a session, so a change of leader interrupts no copy.  After a restart of
-swarmd, a phase begins again.  If it depends on an earlier phase that the former process has done,
-it is reported as interrupted instead.
+An *operation* is a move, backup or restore of a replica's volumes, and runs in phases.  The leader
+lists this node's operations in the messages of the node's *session*.  Work continues without a
+session, so a change of leader interrupts no copy.  After a restart of swarmd, the current phase
+begins again.  If that phase depends on work which the former process has done, it is reported as
+interrupted instead.
 """
 
 import asyncio
@@ -87,8 +89,8 @@ class Runner:
             methods.SNAPSHOT: (methods.COPY_VOLUME, self.mirrors.serve),
             methods.ARCHIVE: (methods.COPY_ARCHIVE, self.transfers.archives.serve),
         }
-        self._bell = Bell()
-        self._cleanup_bell = Bell()
+        self._wakeup = Bell()
+        self._cleanup_wakeup = Bell()
         #: the operations whose first phase this process has completed
         self._prepared_runs: set[str] = set()
 
@@ -108,7 +110,7 @@ class Runner:
         """Store the operations from the leader's latest message."""
         if operations != self._operations:
             self._operations = operations
-            self._bell.ring()
+            self._wakeup.ring()
 
     async def run(self) -> None:
         """Keep one task running for each phase that awaits this node, until cancelled."""
@@ -136,15 +138,15 @@ class Runner:
                 for key in (key for key in pending_phases if key not in tasks):
                     tasks[key] = group.create_task(self._run_and_report(pending_phases[key]))
                 self._prepared_runs &= {operation.run for operation in assigned}
-                self._cleanup_bell.ring()
-                await self._bell.wait()
+                self._cleanup_wakeup.ring()
+                await self._wakeup.wait()
 
     async def _clean_up(self) -> None:
         """Remove the new volumes of operations that have ended, including an earlier process's."""
         local = LocalVolumes(self._ports)
         is_done = True
         while True:
-            await self._cleanup_bell.wait(None if is_done else _LOCAL_RETRY_INTERVAL_S)
+            await self._cleanup_wakeup.wait(None if is_done else _LOCAL_RETRY_INTERVAL_S)
             if self._operations is not None:
                 try:
                     still_in_use = await local.tidy(self._is_open)
@@ -222,7 +224,7 @@ class Runner:
     async def _fetch_order(self, step: Step) -> Order:
         """Fetch the phase's order from the leader, retrying until cancelled.
 
-        A refusal means that the phase is over, which the session is about to say.
+        If the leader refuses, the phase is over, and its next message will cancel this task.
         """
         while True:
             with contextlib.suppress(UnavailableError, NotPermittedError):

@@ -1,5 +1,9 @@
 """Queues the backups, prunes and trial restores that are due, and forgets removed services.  Pure.
 
+A *slot* is one replica of a service.  A *prune* deletes old backups, and a *trial* restores a
+backup into temporary volumes to test it.  The swarm's own state is backed up too; its operations
+have the service name "" and the slot 0.
+
 If due times have passed while there was no leader, the work is done once afterwards.
 """
 
@@ -33,7 +37,8 @@ from swarmd.volumes.requests import queued
 from swarmd.volumes.slots import bound_slots, follows_schedule
 from swarmd.volumes.trial import delete_unused_networks
 
-#: The retry interval after a failure: 31 minutes, by which a stale lock of restic has cleared.
+#: The delay before a failed backup is tried again.  After 31 minutes, restic ignores any lock that
+#: the failed attempt has left.
 RETRY = HOUR * 31 // 60
 #: The minimum interval between prunes of a slot, and the maximum between backups of the state.  It
 #: is an hour short of a day.
@@ -104,7 +109,11 @@ def _is_still_needed(view: View, operation: Operation) -> bool:
 
 
 def _is_obsolete(view: View, loss: Loss) -> bool:
-    """Return whether the service is gone, and its loss no longer protects a successor from old data."""
+    """Return whether the record of a slot's lost data can be deleted.
+
+    It is needed while the service exists, while a restore is awaited, and while a node has an old
+    copy on which a new service of that name could start.
+    """
     has_copies = homes_of(view, loss.id) or any(view.nodes_marked(former_home_mark(loss.service)))
     return not (view.service_named(loss.service) or loss.awaits_restore or has_copies)
 
@@ -206,7 +215,8 @@ def _list_change_times(view: View, service: Service) -> Iterator[Timestamp]:
 def _is_of_former_epoch(view: View, state: Operation) -> bool:
     """Return whether the state's last backup was queued before the swarm was restored or recovered.
 
-    A new epoch saves its state at once, so that a twin and a later rebuild learn of it.
+    The state is then saved at once.  A later rebuild learns of the recovery from that backup, and
+    so does another swarm with the same id.
     """
     return view.cluster is not None and state.queued_at < view.cluster.restored_at
 

@@ -1,6 +1,9 @@
-"""Builds the scratch service, a copy of a service into which a dump is loaded.  Pure.
+"""Builds the temporary service into which a restore loads a database dump.  Pure.
 
-The copy runs on the new volumes, with the service's image, variables, secrets and health check.  It
+A *dump* is the output of a backup command such as `pg_dump`, and only a running database can load
+it.  So a restore starts a temporary copy of the service, the *scratch service*, on the new volumes.
+
+The copy has the service's image, variables, secrets and health check.  It
 has no network, device or hook.  Of the service's other mounts, it keeps only the read-only ones and
 those without a source.
 """
@@ -118,7 +121,8 @@ def create_copy(
 def _build_mounts(view: View, operation: Operation, service: Service) -> Iterator[Mount]:
     spec = view.spec(service)
     node = view.nodes()[operation.node_id]
-    # A store has the files of other services too, and no version is merged into a new volume.
+    # Leave out stores, the volumes with the uploaded versions of a project's folder.  A store has
+    # the files of other services too, and none of its versions is merged into a new volume.
     for mount in (mount for mount in spec.mounts if not is_store(mount.source)):
         source = expanded(mount.source, spec, service, operation.slot, node)
         if mount.type == "volume" and any(volume.name == source for volume in operation.volumes):

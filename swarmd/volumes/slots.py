@@ -1,4 +1,10 @@
-"""Finds the volumes of a sticky slot, and the nodes that could take the slot.  Pure."""
+"""Finds the volumes of a sticky slot, and the nodes that could take the slot.  Pure.
+
+A *slot* is one replica of a service, such as `db.1`.  The slots of a *sticky* service stay on their
+*homes*, the nodes with their volumes; a node label, the *home label*, marks each home.  Services
+that mount the same volumes are *sharers* of one home, and one of them is its *owner*.  A *dump* is
+the output of a backup command such as `pg_dump`.
+"""
 
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -235,8 +241,8 @@ def list_covering_slots(
 ) -> list[tuple[Service, int]]:
     """Return the stack's other slots on the node that have every volume which this slot writes to.
 
-    For example, after a service is renamed, its former self may stay as an orphan.  The renamed
-    service then covers it.
+    For example, after a rename the service with the old name may remain in the stack.  The slot of
+    the service with the new name then has all of its volumes.
     """
 
     def list_names(holder: Service, number: int) -> set[str]:
@@ -429,7 +435,7 @@ def list_new_homes(view: View, service: Service, slot: int, home: Node | None) -
 
 
 def assume_moved(view: View, targets: Mapping[str, str]) -> View:
-    """Fork the view, with each slot's home and tasks on its target node.  Raises SwarmError."""
+    """Return a copy of the view in which each slot has moved to its target.  Raises SwarmError."""
     if not targets:
         return view
     fork = Tables.of(view)
@@ -460,7 +466,8 @@ def _make_placement_check(
 ) -> Callable[[Node], str]:
     """Return a function that says why a node could not run the slot.
 
-    It runs the scheduler's filters on a fork in which the slot has stopped and has that home.
+    The function runs the scheduler's filters on a copy of the state.  In that copy, the slot has
+    stopped, and `home` is its home.
     """
     fork = Tables.of(view)
     slots = slots_at_home(view, service, slot)
@@ -536,8 +543,10 @@ def _find_name_conflict(view: View, service: Service, slot: int, node: Node) -> 
         if other is None or not _may_mount_any(spec := view.spec(other), names):
             continue
         if home_slot(spec.labels, other.name, number) != (service.name, slot):
-            for name in sorted(names.intersection(_volume_names(spec, other, number, node))):
-                return f"has a volume {name} that {other.name}{f'.{number}' if number else ''} uses"
+            common_names = names.intersection(_volume_names(spec, other, number, node))
+            if common_names:
+                other_slot = f"{other.name}.{number}" if number else other.name
+                return f"has a volume {min(common_names)} that {other_slot} uses"
     return ""
 
 

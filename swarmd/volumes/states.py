@@ -1,4 +1,10 @@
-"""Tells who uses each volume of a node, and which volumes are left over.  Pure."""
+"""Tells who uses each volume of a node, and which volumes are left over.  Pure.
+
+A *slot* is one replica of a service.  The slots of a *sticky* service stay on their *homes*, the
+nodes with their data, so a volume of the same name on another node is an *old copy*.  A *stamp* is
+a small file beside a volume that says which copy it is.  An old copy is flagged with `has_loss` if
+it may be the best data that is left.
+"""
 
 import contextlib
 import re
@@ -166,7 +172,11 @@ def _find_owner(view: View, node: Node, volume: Volume) -> str:
 def _lacks_successor(
     view: View, node: Node, name: str, stamps: Mapping[tuple[NodeID, str], bytes | None]
 ) -> bool:
-    """Return whether an old copy has a record, but no node has just shown a copy with its data."""
+    """Return whether an old copy may be the only copy of its data.
+
+    That is so if the swarm has a record of the volume, but no node has just reported a current copy
+    with all of the old copy's writes.
+    """
     record = find_record_on(view, name, node.id)
     local_sighting = parse_stamp(name, stamps.get((node.id, name)))
     if record and (copy := record.find_copy(node.id)) and copy.has_own_writes:

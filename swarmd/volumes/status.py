@@ -1,4 +1,9 @@
-"""Describes operations to users, and finds what is wrong with the backups.  Pure."""
+"""Describes operations to users, and finds what is wrong with the backups.  Pure.
+
+An *operation* is a move, backup or restore of the volumes of a *slot* (one replica, such as
+`db.1`).  A *trial* is a test restore, a *prune* deletes old backups, and a *mirror* is a copy on a
+second node.  The `Shown*` classes are the forms in which the API returns these records.
+"""
 
 import contextlib
 from collections.abc import Iterator

@@ -1,4 +1,11 @@
-"""Does a node's work in one phase of an operation."""
+"""Does a node's work in one phase of an operation.
+
+An *operation* is a move, backup, restore, prune, import or export of the volumes of a *slot* (one
+replica).  The leader's `Order` has the details of each phase.  A *dump* is the output of a backup
+command such as `pg_dump`; the volumes that it does not cover are saved as files beside it.  A
+*twin* is another swarm with the same id that writes to the same repository.  A *store* is the
+volume with the uploaded versions of a project's folder.
+"""
 
 import asyncio
 import contextlib
@@ -71,7 +78,8 @@ _MAX_COPIES = 3
 _ROOM_CHECK_BYTES = 8 << 20
 #: As `may_run`, this allows every container, because all names begin with the empty prefix.
 _ANY_CONTAINER = ("",)
-#: Without a schedule, only backups with this tag are pruned.
+#: The tag of a backup that was made before a deployment.  If a service has no backup schedule, only
+#: such backups are pruned.
 _RELEASE_TAG = "release"
 
 
@@ -391,8 +399,9 @@ class Step:
         states = [] if self._operation.service else list(backups_among(own_snapshots, ""))
         try:
             await self._archive.check(repository, self._operation.check_part, CHECK_PARTS)
-            for state in states[-1:]:
-                await _decode_state(await self._archive.read(repository, state.id), state.id)
+            if states:
+                newest_id = states[-1].id
+                await _decode_state(await self._archive.read(repository, newest_id), newest_id)
         except DamagedRepositoryError:
             self.update(has_found_damage=True)
             raise
@@ -569,6 +578,7 @@ class Step:
 
 
 def _list_marks(order: Order) -> list[str]:
+    """Return the tag that identifies this swarm as a snapshot's writer, if the order has one."""
     return [order.ancestry.tag] if order.ancestry else []
 
 

@@ -1,5 +1,8 @@
 """Copies a slot's volumes from its home to the node that it moves to.
 
+A *slot* is one replica of a service, and its *home* is the node with its data.  The home is the
+sender.
+
 The receiver opens one connection for each `Ask`.  The sender answers only if the leader has told it
 of that exact move, and it reads only that slot's volumes.
 """
@@ -45,7 +48,10 @@ class Answer(Record, frozen=True, kw_only=True):
 
 
 class Transfers:
-    """Sends and receives moving volumes.  `operations` returns those of the node's session."""
+    """Sends and receives the volumes of moves.
+
+    `operations` returns the operations that the leader currently assigns to this node.
+    """
 
     def __init__(
         self, ports: Ports, peers: ConnectionPool, operations: Callable[[], Sequence[Operation]]
@@ -60,7 +66,7 @@ class Transfers:
         self._offers: dict[str, tuple[Operation, float]] = {}
 
     def offer(self, move: Operation) -> None:
-        """For a short while, serve a copy that the leader has named outside the session."""
+        """Allow a move that is not among `operations` to read its volumes, for a short while."""
         self._offers[move.run] = move, self._clock.monotonic() + _OFFER_LIFETIME_S
 
     async def serve(self, connection: Connection) -> None:

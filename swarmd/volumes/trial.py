@@ -1,4 +1,7 @@
-"""Starts a project's services on the new volumes of a trial, and judges them.  Pure.
+"""Starts copies of a project's services on restored data, and checks that they run.  Pure.
+
+A *trial* restores a backup or a mirror into temporary volumes.  To test that data, it can start
+temporary copies of the project's services on those volumes.
 
 The copies keep their images, variables, secrets and health checks, and have their usual names in an
 internal network of their own.  They get no port, route, hook or device, and mount none of the
@@ -96,7 +99,7 @@ def _is_server(view: View, service: Service) -> bool:
 
 
 def _select_services(view: View, trial: Operation, owner: Service) -> dict[str, Service]:
-    """Return the home's servers and the project's active servers without data, by name."""
+    """Return the servers that use the restored volumes, and the active ones without data."""
     stack = view.spec(owner).labels.get(NAMESPACE_LABEL, "")
     others = [
         service

@@ -1,7 +1,11 @@
-"""Implements the VolumeFiles port with rsync between nodes, and with renames of directories.
+"""Implements the `VolumeFiles` interface, which reads, copies and renames the files of volumes.
 
-The sender is rsync's daemon for one connection.  Its one module is read-only and in a chroot, so the
-receiver's arguments cannot lead to other files.  Every program that walks a volume is confined.
+Volumes are copied between nodes with rsync.  The sender runs rsync's daemon for one connection.
+The daemon's only module is read-only and in a chroot, so the receiver's arguments cannot lead to
+other files.  Every program that walks a volume is kept from following symbolic links out of it.
+
+swarmd keeps two files of its own beside a volume's data.  The *mark* says that the replica's
+backups were made of this data, and the *stamp* says which copy of the volume this is.
 """
 
 import asyncio

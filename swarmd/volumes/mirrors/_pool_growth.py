@@ -1,4 +1,8 @@
-"""Lets a node's pool grow as its data does, and reports one that fills instead."""
+"""Enlarges a node's pool as its data grows, and reports a fault if the pool is filling up.
+
+A *pool* is the btrfs file system in which a node keeps mirrored volumes.  It lies on a device or in
+a file.  Only a pool in a file can grow automatically.
+"""
 
 import asyncio
 import logging
@@ -23,7 +27,8 @@ _RETRY_INTERVAL_S: Seconds = 15.0
 #: should grow reports earlier, because from half full on it has no room for a restore.
 _FIXED_FAULT_PERCENT = 65
 _GROWING_FAULT_PERCENT = 50
-#: A fault ends only this many percentage points lower, because snapshots come and go.
+#: A fault ends only when usage is this many percentage points below its threshold, because usage
+#: varies as snapshots are taken and deleted.
 _RECOVERY_PERCENT = 5
 
 

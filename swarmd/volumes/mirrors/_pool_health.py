@@ -1,4 +1,9 @@
-"""Finds out whether a node's pool still takes writes, and whether its data can be read."""
+"""Finds out whether a node's pool still accepts writes, and whether its data can be read.
+
+A *pool* is the btrfs file system in which a node keeps mirrored volumes.  `PoolHealth` probes it
+every few seconds, so that replicas can fail over from a pool that has failed.  `PoolScrubs` has
+btrfs verify its checksums once a month.
+"""
 
 import asyncio
 import contextlib
@@ -18,7 +23,7 @@ log = logging.getLogger(__name__)
 _PROBE_INTERVAL_S: Seconds = 5.0
 #: A disk that answers within this time is only slow.
 _MAX_SILENCE_S: Seconds = 30.0
-#: A disk that completes other writes meanwhile, as in a flush of gigabytes, gets this long.
+#: The longer timeout for a disk that still completes other writes, as in a flush of gigabytes.
 _MAX_BUSY_S: Seconds = 600.0
 #: A pool has failed once its probes have failed for this long.  Test writes confirm the errors.
 _MAX_FAILING_S: Seconds = 10.0

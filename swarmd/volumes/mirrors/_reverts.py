@@ -1,8 +1,10 @@
-"""A home finds out that its disk was reverted to an earlier state.
+"""Detects that this node's disk was reverted to a state that is older than its mirror.
 
-A home keeps the newest snapshot that it has taken, and each has a higher number than those before.
-So it lacks writes if its mirror has a later snapshot than all of its own.  From then on it takes no
-snapshot, which preserves that evidence until a person has chosen a copy.
+A *mirror* copies snapshots of a replica's volumes from its *home*, the node that runs it, to a
+second node.  The home keeps its newest snapshot, and each snapshot has a higher number than those
+before.  So if the mirror has a later snapshot than the home, the home has lost writes, for example
+because its virtual machine was reverted.  This is a *conflict*.  The home then takes no more
+snapshots, which preserves that evidence until a user has chosen one of the copies.
 """
 
 import contextlib
@@ -70,7 +72,7 @@ class RevertCheck:
         )
 
     async def _renew_volume_ids(self, pool: LocalPool, mirror: Mirror) -> None:
-        """Give the volumes new ids, so that no node lets a later snapshot replace the mirror's copy."""
+        """Give the volumes new ids, so that no later snapshot replaces the mirror's copy."""
         for volume in await self._engine.list_volumes():
             if volume.name in mirror.volumes and find_own_tree(volume):
                 await pool.renew_volume_id(volume.path)

@@ -106,8 +106,8 @@ class MirrorKeeper:
         self._health = PoolHealth(ports, self._find_used_pool, self._sender.is_struggling)
         self._scrubs = PoolScrubs(ports, lambda: self._info)
         self._growth = PoolGrowth(ports, lambda: self._info)
-        self._bell = Bell()
-        self._cleanup_bell = Bell()
+        self._wakeup = Bell()
+        self._cleanup_wakeup = Bell()
         self._session_changed = Broadcast()
         #: a lock for each slot, held while its snapshots are received or read
         self._receiving = WeakValueDictionary[str, asyncio.Lock]()
@@ -129,9 +129,9 @@ class MirrorKeeper:
         self._mirrors = mirrors
         self._operations = operations
         if has_changed:
-            self._bell.ring()
+            self._wakeup.ring()
             self._session_changed.notify()
-            self._cleanup_bell.ring()
+            self._cleanup_wakeup.ring()
 
     def on_engine(self) -> None:
         """Allow the pool to be mounted again, now that the engine is reachable.
@@ -139,7 +139,7 @@ class MirrorKeeper:
         If `/` is not a shared mount, the engine's start hides the pool, and its stop unmounts it.
         """
         self._may_mount = True
-        self._cleanup_bell.ring()
+        self._cleanup_wakeup.ring()
 
     @property
     def pool_state(self) -> PoolState:
@@ -159,7 +159,7 @@ class MirrorKeeper:
         if self._info is None:
             with contextlib.suppress(SwarmError, OSError):  # the next inspection tries again
                 if await inspect_pool(self._ports):
-                    self._cleanup_bell.ring()
+                    self._cleanup_wakeup.ring()
                     return True
         return self._info is not None
 
@@ -219,7 +219,7 @@ class MirrorKeeper:
                 for mirror_id, run in sorted(incoming_runs - rounds.keys()):
                     images, _ = standby_images[mirror_id]
                     rounds[mirror_id, run] = group.create_task(self._run_rounds(mirror_id, images))
-                await self._bell.wait()
+                await self._wakeup.wait()
 
     def _list_incoming_mirrors(self) -> list[Mirror]:
         """Return the mirrors for which this node should run rounds now.
@@ -295,7 +295,7 @@ class MirrorKeeper:
                 last_error = ""
             if self.pool_state is not previous_state:
                 on_change()
-            await self._cleanup_bell.wait(_INSPECT_INTERVAL_S)
+            await self._cleanup_wakeup.wait(_INSPECT_INTERVAL_S)
 
     def _get_lock(self, subject: str) -> asyncio.Lock:
         return self._receiving.setdefault(subject, asyncio.Lock())

@@ -1,8 +1,12 @@
-"""Decides which node mirrors each slot, and what the leader accepts from it.  Pure.
+"""Decides which node mirrors each slot, and records that node's reports.  Pure.
 
-A recorded copy is always of the data that the slot has now.  When a move, a restore or an import
-replaces that data, the mirror begins a new `run`.  While the home is away, the mirror's record
-stays as it is, unless the node with the copy leaves the swarm.
+A *slot* is one replica of a service, and its *home* is the node with its data.  A *mirror* copies
+that data from the home (its `source`) to a second node (its `target`), one snapshot in each
+*round*.  Both nodes need a *pool*, a btrfs file system.
+
+The recorded copy must always belong to the data that the slot has now.  So when a move, restore or
+import replaces that data, the mirror gets a new `run` id and starts without a copy.  While the home
+is unreachable, the record stays as it is, unless the node with the copy leaves the swarm.
 """
 
 from collections.abc import Iterator, Sequence
@@ -179,7 +183,8 @@ def _begin_run(mirror: Mirror, home_id: NodeID, now: Timestamp) -> Mirror:
 def give_up_copy(mirror: Mirror, now: Timestamp) -> Change:
     """Return the change that ends a conflict in favour of the home.
 
-    The mirror's node keeps its copy as an old one, because the home's volumes have new ids.
+    In a conflict, the mirror has writes that the home has lost.  The mirror's node keeps those as
+    an old copy, because the home's volumes have new ids.
     """
     return PutMirror(record=_begin_run(mirror, mirror.source, now))
 
@@ -221,7 +226,7 @@ def _choose_target(
 
 
 def _is_in_maintenance(node: Node, now: Timestamp) -> bool:
-    """Return whether the node was recently drained, or has stopped in order.
+    """Return whether the node was recently drained, or was shut down cleanly.
 
     It then stays the target, because another node would need a full copy.
     """

@@ -1,4 +1,10 @@
-"""Finds this node's pool, and gives volumes their places in it."""
+"""Finds this node's pool, and creates, snapshots and deletes the volumes in it.
+
+A *pool* is the btrfs file system in which a node keeps mirrored volumes.  A *tree* is the subvolume
+that holds all volumes of one *slot* (a replica), so that one snapshot covers them all.  The engine
+reaches such a volume through a symbolic link in place of its `_data` directory.  A `subject` is the
+name of a slot, such as `db.1`.
+"""
 
 import asyncio
 import contextlib
@@ -42,7 +48,8 @@ from swarmd.ports.pool import Pool, PoolInfo
 log = logging.getLogger(__name__)
 
 NO_POOL = "it has no pool: run `swarmd volume pool create` there"
-#: A volume that takes longer to measure and copy enters the pool by a move.
+#: The limits for copying a volume into the pool just before its task starts (`adopt`).  A volume
+#: that exceeds them is brought into the pool later, by a move.
 _ADOPTION_TIMEOUT_S: Seconds = 10.0
 _MAX_ADOPTED_BYTES = 256 << 20
 
@@ -192,6 +199,8 @@ class LocalPool:
         # there then belongs to a volume, and is removed with it.
         for path, volume in zip(paths, incoming.values(), strict=True):
             await self.port.link(volume.path, path)
+        # The tree is cloned from `snapshot`, or else from the operation's own saved snapshot.  With
+        # neither, `source` is empty, and so is the new tree.
         source = operation.snapshot and self.locate_save(operation.snapshot)
         source = self.locate_snapshot(operation.subject, snapshot) if snapshot else source
         if source:

@@ -1,8 +1,9 @@
-"""Deletes snapshots, but never the last state of a volume that this node was given.
+"""Deletes a mirror's snapshots, but never the last copy of a volume that this node has received.
 
-A received copy is deleted only if a later copy of the same volume, by its id, exists.  Otherwise it
-becomes an ordinary old copy, `NAME-before-TIME`.  This does not depend on what the leader knows or
-has forgotten.
+A node receives btrfs snapshots of the volumes of a *slot* (a replica) that it mirrors.  Each volume
+has an id, which changes when its data is replaced.  A received snapshot of a volume is deleted only
+if a later snapshot with the same id exists.  Otherwise it is kept as an ordinary volume named
+`NAME-before-TIME`, an *old copy*.  This rule does not depend on the leader's records.
 """
 
 import itertools

@@ -1,6 +1,9 @@
-"""Brings a mirrored slot's small volumes into the pool before a task starts with them.
+"""Copies a mirrored slot's small volumes into the pool before a task starts with them.
 
-A new service then needs no move, which would stop a database while it creates its first files.
+A *slot* is one replica of a service, and the *pool* is the btrfs file system for mirrored volumes.
+Volumes that are outside the pool normally enter it by a move, which stops the slot.  For a new
+service, that could stop a database while it creates its first files.  So small volumes are copied
+into the pool just before the task starts.
 """
 
 import contextlib
@@ -24,7 +27,7 @@ from swarmd.volumes.mirrors.pool import LocalPool, describe_removed_volumes
 
 log = logging.getLogger(__name__)
 
-#: A new slot's mirror reaches its node a moment after its first task.
+#: How long to wait for the leader to name the mirror, which it does just after a slot's first task.
 _SESSION_TIMEOUT_S: Seconds = 2.0
 
 
@@ -52,12 +55,12 @@ class TaskStarts:
             return
         owner, slot = home_slot(local.spec.labels, local.spec.name, local.task.slot)
         subject = f"{owner}.{slot}"
-        # The task's labels may be older than its service's, so only the session decides.
+        # The task's labels may be older than its service's, so ask what the leader has sent.
         wait_s = _SESSION_TIMEOUT_S if mirror_interval(local.spec.labels) else 0
         mirror = await self._keeper.find_mirror(subject, wait_s)
         async with self._keeper.rearranging:
-            # The check of the stamps normally notices a removed volume.  It cannot if the volume
-            # was removed before it got its first stamp.
+            # A removed volume is normally noticed by its missing stamp, the file that identifies
+            # its data.  That fails if the volume was removed before it got its first stamp.
             conditions = {copy.condition for copy in local.task.copies}
             if mirror and (not conditions or Condition.NEW in conditions):
                 await self._check_volumes(local, mirror)

@@ -1,7 +1,9 @@
 """Copies one snapshot of a slot's tree from its home to another node.
 
-The receiver opens a connection for each snapshot.  The home answers only if its own session names
-that node as the target of the slot's mirror, or of its move.
+A *slot* is one replica of a service, and its *home* is the node with its data.  A *tree* is the
+btrfs subvolume with all volumes of the slot.  The receiver opens a connection for each snapshot.
+The home answers only if the leader has named that node as the target of the slot's mirror or move.
+If both nodes have an earlier snapshot (the *parent*), only the difference is sent.
 """
 
 import asyncio
@@ -113,7 +115,10 @@ class Received(NamedTuple):
 
 
 class SnapshotSender:
-    """Sends snapshots from a home.  `list_work` returns its session's mirrors and operations."""
+    """Sends snapshots from the node that has a slot's data.
+
+    `list_work` returns the mirrors and operations that the leader has assigned to this node.
+    """
 
     def __init__(
         self,

@@ -1,4 +1,9 @@
-"""Finds the services and homes that a name stands for, and which homes can be merged."""
+"""Finds the services and homes that `swarmd protect NAME` covers, and which homes can be merged.
+
+A *home* is here a group of services that stay on one node with the same volumes.  One of the
+services is its *owner*, under whose name the data is backed up and mirrored.  Merged homes (a
+*unit*) are copied together, so that each copy has all their data from the same moment.
+"""
 
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
@@ -50,7 +55,7 @@ class Home(NamedTuple):
 
 
 def list_stack_services(view: View, stack: str) -> list[Service]:
-    """Return the stack's services without the one-offs, sorted by name."""
+    """Return the stack's services, except those of `swarmd run`, sorted by name."""
     services = (item for item in view.services_in(stack) if not is_one_off(view.spec(item).labels))
     return sorted(services, key=lambda service: service.name)
 

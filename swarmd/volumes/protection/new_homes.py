@@ -1,8 +1,10 @@
-"""Finds the data of services that have no home yet, because `swarmd up` has not deployed them.
+"""Finds the node with the data of each service that `swarmd protect` must pin to a node first.
 
-Their tasks were scheduled as Docker does it, so any node may have a volume of the same name.  The
-volume that a task uses now is the real one.  If no task runs, there must be only one such volume.
-The rest of the plan then treats these services as it treats a project.
+A *home* is the node to which a replica is pinned, because its volumes are there.  `swarmd up` gives
+services their homes, but services from `docker stack deploy` or `docker service create` have none.
+Their tasks may have run on any node, so several nodes may have a volume of the same name.  The
+volume that a task uses now is taken as the real one.  If no task runs, only one node may have such
+a volume.
 """
 
 import posixpath
@@ -73,7 +75,9 @@ class HomeFinder:
 
     Attributes:
         homes: the new homes.
-        lines, costs, gaps: sentences for the `Plan`.
+        lines: sentences that say what the plan will do.
+        costs: sentences about its drawbacks.
+        gaps: sentences about the data that stays unprotected.
     """
 
     def __init__(self, view: View, name: str, found: Mapping[NodeID, Sequence[Volume]]) -> None:

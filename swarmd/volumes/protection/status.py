@@ -1,4 +1,10 @@
-"""Says what a stack's first copies wait for, what a dead host costs it, and what is exposed."""
+"""Reports how well a stack's data is protected, for `swarmd protect`.
+
+The report says which backups and mirrors (copies on a second node) exist or are still awaited, and
+what happens if a host dies.  Its *exposures* are the risks that remain, such as a mount that is not
+copied.  A *home* is here a group of services that stay on one node with the same volumes.  A
+*rebuild* creates the swarm anew from its backups.
+"""
 
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
@@ -161,7 +167,11 @@ def _await_mirror(view: View, state: HomeStatus, mirror: Mirror | None) -> HomeS
 
 
 def _find_last_wait(view: View, home: Home, death: Recovery) -> str:
-    """Return what is still awaited once the copies exist: the start after a move, or the fence."""
+    """Return what is still awaited once the copies exist, or "" if nothing is.
+
+    The tasks may still be starting after a move.  Or the node may not have confirmed yet that it
+    will cut the services off if it loses the leader, which a fail-over requires.
+    """
     for member in home.members:
         if any(task.is_active and not task.is_ready for task in view.tasks_of(member.id).values()):
             return f"waiting for {short_name(view.spec(member))} to run"

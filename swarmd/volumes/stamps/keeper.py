@@ -1,7 +1,11 @@
-"""Writes the stamps that the leader names, checks them when tasks start, and reports them.
+"""Writes the stamps of this node's volumes, checks them when tasks start, and reports them.
 
-It also has the engine *hold* each copy that the swarm keeps: a placeholder container mounts the
-volume, so that `docker volume prune` does not delete it.
+Several nodes may have a volume of the same name.  A *stamp* is a small file beside a volume's data
+that says which copy this is, so that no task starts on an outdated copy.  The leader sends the node
+the stamps that it expects (`ExpectedCopy`), and the node reports what it finds (`Sighting`).
+
+This module also has the engine *hold* each copy that the swarm keeps: a placeholder container
+mounts the volume, so that `docker volume prune` does not delete it.
 """
 
 import asyncio
@@ -71,7 +75,7 @@ class StampKeeper:
         self._removed_volumes: dict[str, None] = {}
         #: the volumes that the engine holds against prunes, or None until it was first told
         self._held_volumes: set[str] | None = None
-        self._bell = Bell()
+        self._wakeup = Bell()
         self._reporting = asyncio.Lock()
 
     def on_session(self, message: SessionMessage) -> None:
@@ -85,7 +89,7 @@ class StampKeeper:
         if (busy, message.session_id) != (self._busy_volumes, self._session_id):
             self._last_report = None
         if expected != self._expected_copies or self._last_report is None:
-            self._bell.ring()
+            self._wakeup.ring()
         self._expected_copies = expected
         self._busy_volumes = busy
         self._session_id = message.session_id
@@ -93,7 +97,7 @@ class StampKeeper:
     def on_containers_changed(self) -> None:
         """Scan again, because a prune of containers may have removed those that hold the volumes."""
         if self._held_volumes:
-            self._bell.ring()
+            self._wakeup.ring()
 
     async def run(self, get_root: Callable[[], str | None]) -> None:
         """Keep stamps and reports up to date, until cancelled.
@@ -103,7 +107,7 @@ class StampKeeper:
         self._get_root = get_root
         last_error = ""
         while self._expected_copies is None:
-            await self._bell.wait()
+            await self._wakeup.wait()
         while True:
             try:
                 is_done = await self._synchronize()
@@ -115,7 +119,7 @@ class StampKeeper:
                 last_error = str(error)
             if not is_done:
                 await asyncio.sleep(_RETRY_INTERVAL_S)
-            elif await self._bell.wait(_SCAN_INTERVAL_S):
+            elif await self._wakeup.wait(_SCAN_INTERVAL_S):
                 await asyncio.sleep(_MIN_SCAN_INTERVAL_S)
             else:
                 self._last_report = None  # the leader may now accept what it has ignored
@@ -186,7 +190,7 @@ class StampKeeper:
                 continue
             may_be_absent = copy.is_confirmed_by(None) and copy.condition.awaits_stamp
             if may_be_absent and copy.stamp in task_stamps and admits(copy, sighting):
-                continue  # the task's status will confirm it, at no extra cost
+                continue  # the task writes this stamp when it starts, and its status reports that
             is_due = needs_stamp(copy, sighting) or await self._can_repair(copy, sighting)
             if is_due and name in files and name not in self._busy_volumes:
                 await self._files.write_stamp(
@@ -243,7 +247,7 @@ class StampKeeper:
             return f"the stamp of its volume cannot be read or written ({error}): check the engine's disk"
         if problem:
             self._last_report = None
-            self._bell.ring()
+            self._wakeup.ring()
         return problem
 
     async def _admit(self, copies: Sequence[ExpectedCopy]) -> str:
@@ -282,7 +286,7 @@ class StampKeeper:
         Afterwards, no slot or undo relies on the volume.
         """
         async with self._reporting:
-            self._bell.ring()  # if the engine refuses, the volume needs its holder back
+            self._wakeup.ring()  # if the engine refuses, the volume needs its holder back
             await self._engine.remove_volume(name)
             if name not in (self._expected_copies or ()) and not KEPT_SUFFIX.search(name):
                 return

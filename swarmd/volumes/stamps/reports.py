@@ -1,5 +1,9 @@
 """Applies a node's report of its stamps to the records of volumes.  Pure.
 
+A *stamp* is a small file beside a volume's data that says which copy of the volume this is.  Its
+*generation* is higher for a copy that became the current one later.  A `Sighting` is what a node
+has found in that file.  A *slot* is one replica, and its *home* is the node with its data.
+
 The leader believes what a node says about its own copies.  But a report never moves a slot by
 itself: the slot's home has to agree that its copy is old (`store.data_location`).
 """
@@ -162,12 +166,13 @@ def _is_credible(view: View, node_id: NodeID, record: VolumeRecord, stamp: Stamp
 def _store_other(
     view: View, node_id: NodeID, record: VolumeRecord, stamp: Stamp
 ) -> Iterator[Change]:
-    """Record a copy that is not the current one, and mark it if it turns out to be old.
+    """Record a copy that is not the current one, and label its node if the copy is outdated.
 
-    The host of a lost slot gets no mark, because the slot may be asked to return to it.
+    If the slot's data is lost, the copy is not labelled, because a user may return the slot to it.
 
-    An old copy may turn out to be a rival, which may have the newest data.  Its mark is then
-    removed: the mark came from a backup of the swarm's state, and the copy was used after that.
+    An outdated copy may turn out to be a *rival*, a copy that may have the newest data.  Its label
+    is then removed: the label came from a backup of the swarm's state, and the copy was used after
+    that backup.
     """
     changed = volume_record.observe_other(record, node_id, stamp)
     yield from store_record(view, changed)

@@ -1,4 +1,10 @@
-"""Computes the stamps that an operation expects and writes, and the records it leaves.  Pure."""
+"""Computes the stamps that an operation checks and writes, and the resulting records.  Pure.
+
+A *stamp* is a small file beside a volume's data that says which copy of the volume this is.  An
+operation that reads a volume first checks its stamp.  A move, restore or import ends with a
+*switch*, which puts new volumes in place.  Those get stamps of a later *generation*, so that the
+former copies count as outdated.  A *slot* is one replica, and its *home* is the node with its data.
+"""
 
 from collections.abc import Iterator
 
@@ -37,11 +43,11 @@ from swarmd.store.volume_records import (
 )
 from swarmd.store.volume_requests import accept_copies
 
-_SWITCHING = (Action.MOVE, Action.RESTORE, Action.IMPORT)
-_READING = (Action.MOVE, Action.BACKUP, Action.EXPORT, Action.SNAPSHOT)
+_SWITCHING_ACTIONS = (Action.MOVE, Action.RESTORE, Action.IMPORT)
+_READING_ACTIONS = (Action.MOVE, Action.BACKUP, Action.EXPORT, Action.SNAPSHOT)
 
 
-def _list_kept(view: View, operation: Operation) -> list[KeptVolume]:
+def _list_tracked_volumes(view: View, operation: Operation) -> list[KeptVolume]:
     """Return the operation's volumes that have a record, or are to get one."""
     label = home_label(operation.service, operation.slot)
     node = view.node(operation.source) or view.node(operation.node_id)
@@ -65,7 +71,7 @@ def _list_kept(view: View, operation: Operation) -> list[KeptVolume]:
 
 def check_current(view: View, operation: Operation, service: Service) -> None:
     """Raise PreconditionError if the operation would read a copy that is not the current one."""
-    if operation.action not in _READING or operation.allows_empty:
+    if operation.action not in _READING_ACTIONS or operation.allows_empty:
         return
     for spec in list_home_members(view, view.spec(service)):
         if advice := advise_on_misplaced(view, spec, operation.slot):
@@ -79,9 +85,9 @@ def with_stamps(view: View, operation: Operation, now: Timestamp) -> Operation:
     """Return the planned operation with the stamps of the volumes that it reads and fills."""
     if not keeps_records(view):
         return operation
-    kept = _list_kept(view, operation)
+    kept = _list_tracked_volumes(view, operation)
     label = home_label(operation.service, operation.slot)
-    if operation.action in _READING and not operation.allows_empty:
+    if operation.action in _READING_ACTIONS and not operation.allows_empty:
         reader = operation.source if operation.action is Action.MOVE else operation.node_id
         expected = tuple(
             record.expect(reader).stamp
@@ -89,7 +95,7 @@ def with_stamps(view: View, operation: Operation, now: Timestamp) -> Operation:
             if record and (record.node_id, record.condition) == (reader, Condition.STAMPED)
         )
         operation = replace(operation, source_stamps=expected)
-    if operation.action in _SWITCHING and not operation.adds_to_store:
+    if operation.action in _SWITCHING_ACTIONS and not operation.adds_to_store:
         new_stamps = tuple(
             Stamp(
                 name=name,
@@ -114,7 +120,7 @@ def record_switch(view: View, operation: Operation, now: Timestamp) -> Iterator[
     stamps = {stamp.name: stamp for stamp in operation.new_stamps}
     # Since the operation began, the swarm may have reached the level for records, or a volume may
     # have got one.
-    for name, stack, existing_record in _list_kept(view, operation):
+    for name, stack, existing_record in _list_tracked_volumes(view, operation):
         new_id = id_from("volume", name, operation.run)
         record = existing_record or volume_record.create(
             new_id, name, operation.source, generation=1
@@ -136,7 +142,7 @@ def _forget_set_aside(view: View, record: VolumeRecord, node_id: NodeID) -> Iter
 
 def accept_saved(view: View, backup: Operation, now: Timestamp) -> Iterator[Change]:
     """Yield the changes that accept as current what a backup with `--allow-empty` has saved."""
-    records = (volume.record for volume in _list_kept(view, backup))
+    records = (volume.record for volume in _list_tracked_volumes(view, backup))
     lost = (
         record
         for record in records

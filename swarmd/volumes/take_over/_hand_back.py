@@ -1,5 +1,10 @@
 """Does the work of Compose's node in each stage of a hand-back.
 
+A *hand-back* returns a project from the swarm to Docker Compose.  The node with Compose's
+containers copies the volumes while the tasks still run.  After the tasks have stopped, it copies
+the last changes, puts the copies in place, and starts the containers.  A `Return` describes one
+volume, and the folder or volume in which Compose expects its files.
+
 The node saves no state of its own.  The swarm's copies stay as they are until the leader commits,
 so after a restart of swarmd it is enough to copy again, or to fail.
 """
@@ -148,6 +153,7 @@ class HandBack:
         await self._site.check_ready(self._destinations)
         for item in self.record.returns:
             if item.is_in_place:
+                # This only checks the volume.  The empty prefix lets any container use it.
                 await self._local.own(item.move, may_run=("",))
         replaced = {item.destination for item in self._copied_items}
         for writer in await self._engine.list_writers(""):

@@ -1,4 +1,9 @@
-"""What a node saves of a take-over.  It stays until the project is handed back."""
+"""Defines the journal that a node keeps on its disk for each take-over.
+
+A *take-over* moves a Docker Compose project into the swarm.  The journal has all that is needed to
+start Compose's containers again, after a failure or when the project is handed back to Compose.  It
+is deleted then.
+"""
 
 from collections.abc import Iterable, Mapping
 

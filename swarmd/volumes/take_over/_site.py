@@ -1,4 +1,10 @@
-"""Brings Compose's containers back for a hand-back, as the take-over has recorded them."""
+"""Recreates and starts Compose's containers when a project is handed back to Compose.
+
+A *take-over* has moved a Compose project into the swarm, and a *hand-back* returns it.  The *site*
+is what Compose would start from on this node: its containers, their networks and the places that
+they mount.  The take-over's `Journal` has recorded the containers, so those that were removed since
+can be created again.
+"""
 
 import asyncio
 import contextlib
@@ -25,7 +31,8 @@ _SEARCH_TIMEOUT_S = 5.0
 def _name_volume(mount: ComposeMount) -> str:
     """Return the name of the volume for a mount.
 
-    A store's directory inside a container becomes an anonymous volume, whose files can be replaced.
+    Data that Compose kept in a container's own file system (`is_in_container`) gets an anonymous
+    volume, so that the hand-back can replace its files.
     """
     if mount.is_in_container:
         return hashlib.sha256(mount.source.encode()).hexdigest()
@@ -150,7 +157,8 @@ class LocalSite:
             reached_destinations |= {
                 await self._find_destination(mount) for mount in container.mounts
             }
-        for destination in sorted(destinations - reached_destinations):
+        if unreached := destinations - reached_destinations:
+            destination = min(unreached)
             raise PreconditionError(f"no container of Compose leads to {destination} any more")
 
     async def check_links(self, folders: Collection[str]) -> None:
@@ -219,6 +227,7 @@ class LocalSite:
             await self._engine.connect_network(network, endpoint.encode())
 
     async def _save_stores(self, container: ComposeContainer) -> None:
+        """Copy the data in the container's own file system into volumes, before it is removed."""
         for mount in container.mounts:
             if mount.is_in_container:
                 # An interrupted attempt may have left this volume.

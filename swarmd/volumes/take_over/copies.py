@@ -1,4 +1,9 @@
-"""Copies the mounts of Compose's containers into new volumes, which get their names when complete."""
+"""Copies the data that Compose's containers mount into new volumes.
+
+This is the copying part of a *take-over*, which moves a Compose project into the swarm.  The data
+is copied into temporary (*incoming*) volumes, first while the containers run and once more after
+they have stopped.  `publish` then moves it into volumes with the final names.
+"""
 
 import contextlib
 from collections.abc import Awaitable, Callable, Mapping, Sequence
@@ -17,12 +22,13 @@ from swarmd.ports.compose import ComposeContainer
 from swarmd.volumes.local import LocalVolumes, name_kept_copy
 from swarmd.volumes.take_over.installation import find_path
 
-#: Marks each volume that a take-over has created, with its run.  A revert removes only these.
+#: The label on each volume that a take-over has created.  Its value is the take-over's id (`run`).
+#: A revert removes only these volumes.
 _RUN_LABEL = "io.swarmd.take-over"
 _SHORT_COPY_S: Seconds = 5.0
 _MAX_LIVE_COPIES = 3
 
-#: Removes a volume, if it exists, so that no slot waits for it.
+#: Removes a volume if it exists, and tells the leader, so that no replica waits for that volume.
 RemoveVolume = Callable[[str], Awaitable[None]]
 
 
@@ -148,9 +154,9 @@ class Copies:
         may_replace = any(copy.may_replace and copy.volume == name for copy in self._order.copies)
         if not (volume and may_replace) or volume.driver != "local" or volume.options:
             raise PreconditionError(f"volume {name} exists already: see `swarmd volume ls`")
-        for container in (*volume.running, *volume.stopped):
+        if containers := (*volume.running, *volume.stopped):
             raise PreconditionError(
-                f"container {container} still has volume {name}: try again when it is gone"
+                f"container {containers[0]} still has volume {name}: try again when it is gone"
             )
         return volume
 
@@ -191,7 +197,7 @@ class Copies:
                 kept_name = await set_aside(self._ports, old)
                 if kept_name:
                     self.replaced.append(kept_name)
-            await self._remove_volume(transfer.volume)  # a slot may still wait for a former one
+            await self._remove_volume(transfer.volume)  # the leader may have a record of this name
             if store := await self._engine.inspect_volume(transfer.volume + STORE_SUFFIX):
                 await self._files.edit([store.path], forget_record)
             labels = {**transfer.labels, **self._labels}

@@ -1,4 +1,10 @@
-"""Lists, stops and restores the containers and networks of one project of Docker Compose."""
+"""Lists, stops and restores the containers and networks of one project of Docker Compose.
+
+A *take-over* moves a running Compose project into the swarm.  The project's *installation* is the
+set of containers and networks that Compose has created for it on this node.  The node stops these
+containers for the take-over, and starts them again if the take-over fails or the project is handed
+back to Compose.
+"""
 
 import asyncio
 import contextlib
@@ -97,6 +103,8 @@ class LocalInstallation:
             image_id=image.id if image else "",
             repo_digests=image.repo_digests if image else (),
             mounts=tuple([await self._describe_mount(mount) for mount in container.mounts]),
+            # These two fields hold the engine API requests that connect the container to each
+            # network, and that create it.  They are blanked, because only this node needs them.
             endpoints=dict.fromkeys(container.endpoints, ""),
             request="",
         )
@@ -104,8 +112,10 @@ class LocalInstallation:
     async def _describe_mount(self, mount: ComposeMount) -> ComposeMount:
         if mount.is_in_container or not (path := await find_path(self._ports, mount)):
             return mount
-        contents = {None: "file", True: "files", False: "empty"}
-        return replace(mount, content=contents[await self._ports.volume_files.has_files(path)])
+        has_files = await self._ports.volume_files.has_files(path)
+        if has_files is None:  # the path is no directory, so the mount is a single file
+            return replace(mount, content="file")
+        return replace(mount, content="files" if has_files else "empty")
 
     async def list_containers(self, expected_ids: Collection[str]) -> tuple[ComposeContainer, ...]:
         """List the containers, and raise if Compose has added, replaced or removed one."""
@@ -115,7 +125,7 @@ class LocalInstallation:
         return tuple(containers)
 
     async def list_tasks(self) -> list[Container]:
-        """Return the containers that the stack of the same name has here."""
+        """Return this node's task containers of the stack that has the project's name."""
         ids = await self._engine.list_containers(f"{NAMESPACE_LABEL}={self._project}")
         return [
             container
@@ -209,7 +219,10 @@ class LocalInstallation:
                         await asyncio.sleep(_POLL_INTERVAL_S)
 
     async def hold_volumes(self, image_id: str, volumes: Collection[str]) -> None:
-        """Keep `docker compose down --volumes` from deleting these while no task has them."""
+        """Create a placeholder container that mounts these volumes.
+
+        It keeps `docker compose down --volumes` from deleting them while no task mounts them.
+        """
         await self.release_volumes()
         if volumes:
             request = build_holder_request(image_id, volumes)

@@ -1,4 +1,9 @@
-"""Updates the records of volumes, and the homes, for a take-over or a hand-back.  Pure."""
+"""Updates the records of volumes, and the homes, for a take-over or a hand-back.  Pure.
+
+A *take-over* moves a Docker Compose project into the swarm, and a *hand-back* returns it.  Either
+changes which copy of each volume is the current one.  It also changes the *home* of each *slot*,
+that is, the node to which each replica is pinned because its data is there.
+"""
 
 from collections.abc import Collection, Iterable, Mapping
 
@@ -47,7 +52,8 @@ class Ownership:
 
     def claim(self, name: str, former_nodes: Collection[NodeID] = ()) -> None:
         """Record that the host's volume of this name is the current copy."""
-        for record in self._find_records(name, [self._host, *former_nodes])[:1]:
+        if records := self._find_records(name, [self._host, *former_nodes]):
+            record = records[0]
             generation = next_generation(self._draft.after, record, self._now)
             chosen = volume_record.take_over(record, self._host, generation)
             self._draft.add(list(store_record(self._draft.after, chosen)))

@@ -1,5 +1,9 @@
 """Decides where a hand-back puts each volume, and what the user has to know first.  Pure.
 
+A *hand-back* returns a project from the swarm to Docker Compose, and so reverses a *take-over*.  A
+`Site` describes Compose's containers on one node.  A *slot* is one replica, and its *home* is the
+node with its data.
+
 A volume goes to whatever Compose's container of the same service mounts at the same path.  If there
 is no such mount, as after a rename, the volume goes to where the take-over got it from.
 """
@@ -131,10 +135,14 @@ def _list_unmounted_files(spec: ServiceSpec, container: ComposeContainer) -> lis
 
     Compose copies a secret or config without a file into the container.
     """
-    own = spec.task_template.container_spec
-    assert own is not None
-    paths = [posixpath.join("/run/secrets", item.file.name) for item in own.secrets if item.file]
-    paths += [posixpath.join("/", item.file.name) for item in own.configs if item.file]
+    container_spec = spec.task_template.container_spec
+    assert container_spec is not None
+    paths = [
+        posixpath.join("/run/secrets", item.file.name)
+        for item in container_spec.secrets
+        if item.file
+    ]
+    paths += [posixpath.join("/", item.file.name) for item in container_spec.configs if item.file]
     return [
         path
         for path in paths
@@ -157,14 +165,14 @@ class ReturnPlan:
         self._site = site
         self._run = run
         self._specs = _list_specs(view, stack)
-        self._name = name_of(host)
+        self._host_name = name_of(host)
         self.questions: list[str] = []
         self._lines: list[str] = []
         self.hostnames: dict[str, str] = {}
         self._returns: dict[str, Return] = {}
-        #: the volumes and the hosts' paths that the tasks write to
-        self._mounted: set[str] = set()
-        self._bound = {
+        #: the volumes that the tasks write to
+        self._mounted_volumes: set[str] = set()
+        self._bind_sources = {
             posixpath.normpath(mount.source)
             for spec in self._specs
             for mount in list_data_mounts(spec)
@@ -181,13 +189,15 @@ class ReturnPlan:
         self.questions = list(dict.fromkeys(self.questions))
         has_builds = any(spec.image.startswith(BUILT) for spec in self._specs)
         advise = _advise_new_builds if has_builds else advise_new_containers
-        self.alternative = advise(self._name, stack) if has_differences else ""
+        self.alternative = advise(self._host_name, stack) if has_differences else ""
 
     def _make_refusal(self, text: str) -> PreconditionError:
-        return PreconditionError(f"{self._stack} is not handed back to {self._name}: {text}")
+        return PreconditionError(f"{self._stack} is not handed back to {self._host_name}: {text}")
 
     def _make_container_refusal(self, cause: str) -> PreconditionError:
-        return self._make_refusal(cause).with_steps(_advise_recreating(self._name, self._stack))
+        return self._make_refusal(cause).with_steps(
+            _advise_recreating(self._host_name, self._stack)
+        )
 
     def _check_site(self) -> None:
         if self._site.problem:
@@ -196,10 +206,10 @@ class ReturnPlan:
             raise self._make_refusal("the swarm has no such project: see `swarmd stack ls`")
         for container in self._site.containers:
             if container.is_running:
-                stop = advise_stopping_compose(self._stack, self._name)
+                stop = advise_stopping_compose(self._stack, self._host_name)
                 if container.is_one_off:  # `docker compose stop` skips these
                     args = ("docker", "stop", container.name)
-                    stop = NextStep(f"stop {container.name}", args, host=self._name)
+                    stop = NextStep(f"stop {container.name}", args, host=self._host_name)
                 raise self._make_refusal(f"{container.name} runs there").with_steps(stop)
         networks = {self._view.id_by_name("network", name): name for name in self._site.networks}
         for spec in self._list_foreign_specs():
@@ -215,12 +225,14 @@ class ReturnPlan:
 
     def _add_service(self, spec: ServiceSpec) -> None:
         name = short_name(spec)
-        own = (
+        service_containers = (
             candidate
             for candidate in self._site.containers
             if candidate.service == name and not candidate.is_one_off
         )
-        containers = dict(enumerate(sorted(own, key=lambda container: container.number), 1))
+        containers = dict(
+            enumerate(sorted(service_containers, key=lambda container: container.number), 1)
+        )
         assert spec.task_template.container_spec is not None
         image = spec.task_template.container_spec.image
         if not containers:
@@ -252,12 +264,14 @@ class ReturnPlan:
                 )
 
     def _list_other_variables(self, spec: ServiceSpec, container: ComposeContainer) -> list[str]:
-        own = spec.task_template.container_spec
-        theirs = self._site.variables.get(container.name)
-        if own is None or theirs is None:
+        container_spec = spec.task_template.container_spec
+        compose_hashes = self._site.variables.get(container.name)
+        if container_spec is None or compose_hashes is None:
             return []
-        plain = (item for item in own.env if "=" in item and "{{" not in item)
-        return [item.partition("=")[0] for item in plain if hash_variable(item) not in theirs]
+        plain = (item for item in container_spec.env if "=" in item and "{{" not in item)
+        return [
+            item.partition("=")[0] for item in plain if hash_variable(item) not in compose_hashes
+        ]
 
     def _add_mount(
         self, spec: ServiceSpec, slot: int, mount: Mount, container: ComposeContainer | None
@@ -277,19 +291,19 @@ class ReturnPlan:
         if all(kept.source != mount.source for kept in list_kept_mounts(spec)):
             return
         volume = expand_source(mount.source, spec, ServiceID(""), slot, node or self._host)
-        self._mounted.add(volume)
+        self._mounted_volumes.add(volume)
         if container is None:
             return
         subpath = mount.volume_options.subpath if mount.volume_options else ""
         file_name = subpath if volume.endswith(FILE_SUFFIX) else ""
-        for theirs in container.mounts:
-            is_whole = bool(file_name) or not subpath or theirs.source == volume
+        for compose_mount in container.mounts:
+            is_whole = bool(file_name) or not subpath or compose_mount.source == volume
             if (
-                theirs.target == posixpath.normpath(mount.target)
-                and theirs.is_writable
+                compose_mount.target == posixpath.normpath(mount.target)
+                and compose_mount.is_writable
                 and is_whole
             ):
-                self._add_return(volume, theirs.source, file_name, node)
+                self._add_return(volume, compose_mount.source, file_name, node)
 
     def _find_node(self, spec: ServiceSpec, slot: int) -> Node | None:
         """Return the slot's home, or else the one node on which it has run."""
@@ -311,13 +325,13 @@ class ReturnPlan:
             taken = self._site.taken.get(source) or Taken(destination=destination, volume=source)
             volume = taken.volume
             returned = {item.volume for item in self._returns.values()}
-            if volume in returned or destination in self._returns or source in self._bound:
+            if volume in returned or destination in self._returns or source in self._bind_sources:
                 continue
-            if volume not in self._mounted:
+            if volume not in self._mounted_volumes:
                 if all(record.stack != self._stack for record in self._view.volumes_named(volume)):
                     continue
                 self.questions.append(f"No service mounts volume {volume}, so its data may be old")
-                self._mounted.add(volume)
+                self._mounted_volumes.add(volume)
             self._add_return(volume, source, taken.file_name, None)
 
     def _find_record(self, volume: str, home: Node | None) -> VolumeRecord | None:
@@ -347,7 +361,7 @@ class ReturnPlan:
         record = self._find_record(volume, home)
         destination = self._site.destinations[source]
         if record and record.condition is Condition.UNCHECKED and source == volume:
-            self._mounted.discard(volume)  # its driver has the files
+            self._mounted_volumes.discard(volume)  # its driver has the files
             return
         node = find_current_node(self._view, record) if record else home
         if not (node and destination):
@@ -380,7 +394,7 @@ class ReturnPlan:
         for item in self.returns:
             records = self._view.volumes_named(item.destination)
             is_current = any(record.node_id == self._host.id for record in records)
-            is_other = item.destination != item.volume and item.destination in self._mounted
+            is_other = item.destination != item.volume and item.destination in self._mounted_volumes
             if volumes.count(item.volume) > 1 or is_other or (is_current and not item.is_in_place):
                 raise self._make_container_refusal(
                     f"the mounts of volume {item.volume} have changed since Compose ran"
@@ -397,21 +411,21 @@ class ReturnPlan:
                 # reads it.
                 self._lines.append(f"{file} may have changed since the take-over")
                 yield (
-                    f"{item.destination} has changes on {self._name}. Those that no `swarmd up` has "
+                    f"{item.destination} has changes on {self._host_name}. Those that no `swarmd up` has "
                     "sent will be only in what is set aside"
                 )
-            for path in sorted(self._bound):
+            for path in sorted(self._bind_sources):
                 if is_within(path, item.destination):
                     yield f"{path} is set aside with the folder around it: move it back afterwards"
         if copied and self._site.has_run_again:
             yield "Compose has run since the take-over: what it wrote is set aside"
-        for volume in sorted(self._mounted - {item.volume for item in self.returns}):
+        for volume in sorted(self._mounted_volumes - {item.volume for item in self.returns}):
             yield f"The data of volume {volume} does not come along: it stays in the swarm"
 
     def _ask_about_containers(self) -> Iterator[str]:
         for spec in self._specs:
-            if (origin := spec.labels.get(TAKEN_FROM_LABEL, self._name)) != self._name:
-                yield f"The project came from {origin}, not from {self._name}"
+            if (origin := spec.labels.get(TAKEN_FROM_LABEL, self._host_name)) != self._host_name:
+                yield f"The project came from {origin}, not from {self._host_name}"
         for container in self._site.containers:
             for mount in container.mounts:
                 destination = self._site.destinations[mount.source]
@@ -419,7 +433,7 @@ class ReturnPlan:
                 if (
                     mount.is_writable
                     and destination
-                    and not (is_served or mount.source in self._bound)
+                    and not (is_served or mount.source in self._bind_sources)
                 ):
                     yield f"{mount.target} of {container.name} gets nothing from the swarm, and stays as it is"
             if (
@@ -447,7 +461,7 @@ class ReturnPlan:
             else:
                 node = self._view.nodes()[item.move.source]
                 yield f"{title} gets the data of volume {item.volume} on {name_of(node)}"
-        yield f"Compose's containers start with their own settings and {self._name}'s read-only files"
+        yield f"Compose's containers start with their own settings and {self._host_name}'s read-only files"
         shared = {
             attachment.target for spec in self._specs for attachment in spec.task_template.networks
         }
@@ -458,7 +472,7 @@ class ReturnPlan:
         ):
             yield (
                 "a proxy that needs its upstreams' names to start, as nginx does, may fail while one "
-                f"runs on another node than {self._name}: hand those back first"
+                f"runs on another node than {self._host_name}: hand those back first"
             )
 
     def group_services(self) -> tuple[tuple[str, ...], ...]:

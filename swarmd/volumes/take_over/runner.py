@@ -1,8 +1,12 @@
-"""Takes each take-over of this node through its phases, or back.
+"""Takes each take-over on this node through its phases, or reverts it.
 
-The node saves how to restore Compose before it changes anything.  Until the commit, an error, a
-silent client or a restart of swarmd restores Compose.  If a take-over leaves the application down,
-the node reports a fault for as long as that lasts.
+A *take-over* moves a Docker Compose project into the swarm: the node copies the data, stops
+Compose's containers, and then *commits*.  The client drives this with repeated `Order`s, each of
+which names the phase to reach.
+
+Before it changes anything, the node saves in a `Journal` how to restore Compose.  Until the commit,
+Compose is restored after an error, after a restart of swarmd, and if the client falls silent.  If a
+take-over leaves the application down, the node reports a fault for as long as that lasts.
 """
 
 import asyncio
@@ -53,7 +57,7 @@ class TakeOvers:
     def __init__(self, ports: Ports, remove_volume: RemoveVolume | None = None) -> None:
         self._remove_volume = remove_volume
         self._ports = ports
-        self._bell = Bell()
+        self._wakeup = Bell()
         self._save_lock = asyncio.Lock()
         self._journals: dict[str, Journal] = {}
         self._jobs: dict[str, _Job] = {}
@@ -74,7 +78,7 @@ class TakeOvers:
                 while True:
                     for job in self._jobs.values():
                         job.task = job.task or self.spawn(job.run())
-                    await self._bell.wait()
+                    await self._wakeup.wait()
             finally:
                 self._group = None
 
@@ -178,7 +182,7 @@ class TakeOvers:
                 job.task.cancel()
             job = self._make_job(project, Journal(order=order), is_resumed=False)
             self._jobs[project] = job
-            self._bell.ring()
+            self._wakeup.ring()
         return await job.follow(order.goal)
 
 
@@ -207,7 +211,7 @@ class _Job:
         self._copies = copies
         self._goal = Phase.COPIED
         self._ordered_at = ports.clock.monotonic()
-        self._order_bell = Bell()
+        self._job_wakeup = Bell()
         self._phase_changed = Broadcast()
         self._is_resumed = is_resumed
         self._error = "swarmd was restarted there" if is_resumed and journal.phase.is_busy else ""
@@ -231,7 +235,7 @@ class _Job:
     def is_for(self, order: Order) -> bool:
         """Return whether the order is for this job.
 
-        After the commit, any client may complete it.
+        After the commit, an order from any client may complete the take-over.
         """
         is_completion = self.phase.is_committed and order.goal is Phase.DEPLOYED
         return is_completion or order.run == self._journal.order.run
@@ -267,7 +271,7 @@ class _Job:
         """Advance the goal, wait briefly for the next phase, and return the status."""
         self._goal = max(self._goal, goal, key=_GOALS.index)
         self._ordered_at = self._ports.clock.monotonic()
-        self._order_bell.ring()
+        self._job_wakeup.ring()
         if self.phase not in (goal, Phase.REVERTED):
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(_ANSWER_TIMEOUT_S):
@@ -296,7 +300,7 @@ class _Job:
                 await _convert_bugs(self._follow_commit())
             except (SwarmError, OSError) as error:
                 log.warning("could not complete a take-over", extra={"reason": str(error)})
-                await self._order_bell.wait(_CLEANUP_INTERVAL_S)
+                await self._job_wakeup.wait(_CLEANUP_INTERVAL_S)
         if self.phase.is_busy:
             await self._revert()
         if self._revert_error:
@@ -321,13 +325,13 @@ class _Job:
                 raise PreconditionError("its command was interrupted")
             if condition():
                 return
-            await self._order_bell.wait(_RETRY_INTERVAL_S)
+            await self._job_wakeup.wait(_RETRY_INTERVAL_S)
 
     async def _copy_while_wanted(self, *, is_live: bool) -> None:
         await self._wait_until(lambda: True)  # this only raises if the client has given up
         async with asyncio.TaskGroup() as group:
             task = group.create_task(capture_error(self._copies.update(is_live=is_live)))
-            task.add_done_callback(lambda _: self._order_bell.ring())
+            task.add_done_callback(lambda _: self._job_wakeup.ring())
             interruption = await capture_error(self._wait_until(task.done))
             task.cancel()
         if error := interruption or task.result():
@@ -392,13 +396,13 @@ class _Job:
                 await self._save_phase(Phase.REVERTING)
         elif self._goal is Phase.DEPLOYED and self.phase is Phase.COMMITTED:
             await self._save_phase(Phase.DEPLOYED)
-        elif not await self._order_bell.wait(interval_s) or self._have_containers_changed:
+        elif not await self._job_wakeup.wait(interval_s) or self._have_containers_changed:
             await self._watch_compose()
 
     def on_containers_changed(self) -> None:
         if self.phase is Phase.DEPLOYED:
             self._have_containers_changed = True
-            self._order_bell.ring()
+            self._job_wakeup.ring()
 
     async def _watch_compose(self) -> None:
         self._have_containers_changed = False
