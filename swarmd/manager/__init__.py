@@ -15,7 +15,7 @@ On every manager:
     signer        signs certificates with the swarm's key or an external CA
     autolock      applies autolock changes to the disk
     secret_keys   destroys the keys of removed secrets
-    _lease_relay  passes requests for leases on to the leader
+    _lease_relay  passes a node's request to renew its leases on to the leader
     timekeeper    compares the managers' clocks, so that one cannot move cluster time
     _quorum_watch  sends notifications when the quorum is lost, and when it is back
     export        exports the manager's state for a backup, even without a leader
@@ -33,8 +33,8 @@ Only on the leader:
     announce_leader     sends the leader's address to the nodes after a recovery
     lazy_loops          imports the loops of features that most swarms do not use
     following/          updates services whose tag has a new image
-    canary_verdicts     reads the proxies' figures while a canary awaits its verdict
-    release_verdicts    judges ordinary updates by the answers of their routes
+    canary_verdicts     reads the proxies' statistics while a canary is being judged
+    release_verdicts    judges ordinary updates by the HTTP responses of the new tasks
     atomic_deployments  watches atomic deployments, and rolls failed ones back
     branch_following    deploys the new commits of git branches
     stack_expiry        counts TTLs down, and removes expired stacks with their volumes

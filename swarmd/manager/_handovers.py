@@ -1,9 +1,10 @@
 """The leader's loop that carries out take-overs and hand-backs.
 
-A take-over moves a Compose project into the swarm, and a hand-back moves it out again.  Both are
-called handovers.  Only the record of a take-over has an `order`.
-
-All progress is in their records, so the next leader can continue them.
+A *take-over* moves a Docker Compose project into the swarm, and a *hand-back* returns it to
+Compose.  Both are called *handovers*, and have a `Handover` record.  Only the record of a take-over
+has an `order`, so the code tells them apart by that field.  The leader advances the record's
+*stage*, and has the node with Compose's containers do the work.  All progress is in the record, so
+the next leader can continue.
 """
 
 import asyncio
@@ -104,7 +105,7 @@ def _fail(error: str, view: View, record: Handover, now: Timestamp) -> Sequence[
     error = error[:_MAX_ERROR_CHARS]
     if record.stage is Stage.REVERTING:
         return _complete_stage(view, replace(record, revert_error=error), now)
-    if record.order and view.services_in(record.id):  # its tasks may have written, so it stays
+    if record.order and view.services_in(record.id):  # its tasks may have written: do not revert
         return handovers.enter(view, record, Stage.DONE, now)
     if record.stage is Stage.STARTING:
         return _complete_stage(view, replace(record, error=error), now)

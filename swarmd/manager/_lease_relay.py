@@ -1,4 +1,9 @@
-"""Passes a node's lease renewal on to the leader, for a node that cannot reach it itself."""
+"""Passes a node's lease renewal on to the leader, for a node that cannot reach the leader.
+
+A *lease* is the time for which a node may run a replica without hearing from the leader.  When it
+ends, the replica may fail over to another node.  A node that reaches only a follower can renew its
+leases through that follower, and so avoids a needless fail-over.
+"""
 
 from collections.abc import Awaitable, Callable, Mapping
 

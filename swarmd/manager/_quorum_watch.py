@@ -3,7 +3,7 @@
 This runs on every manager.  Nothing can be committed without a leader, so the manager that has sent
 an alarm notes that on its own disk, and later also sends the all-clear.  To avoid duplicates,
 managers that reach each other take turns in the order of their Raft ids, and each asks the others
-whom they have notified before it sends.
+whom they have notified before it sends.  A *receiver* is a configured destination for messages.
 """
 
 import asyncio
@@ -91,7 +91,7 @@ class QuorumWatch:
     async def run(self) -> None:
         """Run until cancelled."""
         disk = self._ports.disk
-        with contextlib.suppress(SwarmError):  # a damaged file costs one all-clear
+        with contextlib.suppress(SwarmError):  # with a damaged file, one all-clear is not sent
             stored = await disk.run(lambda: disk.read(_STATE_FILE))
             self._open_incidents = unpack(stored, _OpenIncidents) if stored else {}
         self._since = self._store.now()
@@ -120,6 +120,7 @@ class QuorumWatch:
         other_ids = [
             member.id for member in status.members if member.is_connected and member.id != status.id
         ]
+        # Each manager with a lower Raft id gets one more period (`BRIEF`) to send first.
         turn = 1 + sum(other < status.id for other in other_ids)
         if self._store.now() - self._since < turn * BRIEF:
             return True
@@ -148,7 +149,7 @@ class QuorumWatch:
         """Send the all-clears that are due.  Return False if a message has failed."""
         now = self._store.now()
         results = []
-        if now - self._since >= CALM:
+        if now - self._since >= CALM:  # the leader has been back for long enough
             for receiver_id, incidents in list(self._open_incidents.items()):
                 receiver = self._store.glance().receivers().get(receiver_id)
                 if receiver is None:

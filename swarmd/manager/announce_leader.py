@@ -1,10 +1,12 @@
 """Sends the leader's address to nodes that have not found it after a recovery or restore.
 
-A worker knows only the old managers, which may be gone.  A former manager knows its former peers,
-and may be their leader.  So the leader calls each node until that node connects.  Managers that
-joined after the backup was made have no record, but the leader learns of them from the replies of
-nodes that followed them.  If a leader of an earlier epoch announces itself to this leader, it gets
-an announcement in return.
+A recovery or restore makes one node the only manager, and begins a new *epoch* of the swarm.  The
+workers know only the old managers, which may be gone, and the former managers may have elected a
+leader of their own.  So the new leader calls each node until that node connects to it.
+
+Managers that joined after the backup was made have no record.  The leader learns their addresses
+from the replies of other nodes.  If the leader of an earlier epoch announces itself to this leader,
+it gets an announcement in return.
 """
 
 import asyncio
@@ -24,7 +26,7 @@ log = logging.getLogger(__name__)
 #: The interval between two rounds of announcements.
 AGAIN_S: Seconds = 2.0
 
-#: The most managers without a record that get the announcement too.
+#: The maximum number of managers without a record to which the leader announces itself.
 MOST_UNKNOWN = 16
 
 #: Sends an announcement to the node at a host.  Raises SwarmError or ConnectionError.

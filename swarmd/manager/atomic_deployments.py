@@ -1,6 +1,7 @@
 """The leader's loop that watches atomic deployments until they end.
 
-`api.writes.atomic` decides their outcome.
+An *atomic* deployment of a stack either succeeds as a whole or is rolled back.  While one is open,
+this loop regularly asks `api.writes.atomic` for its outcome, and commits that.
 """
 
 import asyncio
@@ -24,6 +25,7 @@ from swarmd.store.view import Contact, View
 
 log = logging.getLogger(__name__)
 
+#: The interval between two checks of the open deployments.
 PERIOD_S: Seconds = 0.25
 
 
@@ -33,9 +35,9 @@ class AtomicDeployments:
     def __init__(self, store: Store, is_silent: Callable[[NodeID], bool]) -> None:
         self._store = store
         self._contact = Contact(store.now(), is_silent)
-        #: stacks that may have an open deployment
+        #: the stacks that may have an open deployment, as an ordered set
         self._stacks: dict[str, None] = {}
-        self._bell = Bell()
+        self._wakeup = Bell()
 
     async def run(self) -> None:
         """Run until cancelled."""
@@ -44,7 +46,7 @@ class AtomicDeployments:
             self._on_change(None)
             while True:
                 while not self._stacks:
-                    await self._bell.wait()
+                    await self._wakeup.wait()
                 await asyncio.sleep(PERIOD_S)
                 for stack in list(self._stacks):
                     await self._check_deployment(stack)
@@ -53,14 +55,14 @@ class AtomicDeployments:
 
     def _on_change(self, touched: Sequence[Touched] | None) -> None:
         view = self._store.glance()
-        if touched is None:
+        if touched is None:  # any record may have changed
             stacks = list(view.stacks())
         else:
             stacks = [stack_in(change.id) for change in touched if change.kind is Kind.STACK]
         for stack in stacks:
             if open_deployment(view, stack):
                 self._stacks[stack] = None
-                self._bell.ring()
+                self._wakeup.ring()
 
     async def _check_deployment(self, stack: str) -> None:
         view = self._store.view()

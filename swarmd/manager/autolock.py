@@ -1,8 +1,10 @@
 """Applies the swarm's autolock setting to the keys on a manager's disk.
 
-The newest unlock key comes from the leader, because a returning manager replays a log that also
-contains older keys.  Keys that were stored unencrypted are replaced when the manager is locked: its
-Raft files are rewritten with a new key, and its certificate is renewed.
+With autolock, a manager's keys are encrypted with the swarm's unlock key.  A `Lock` is that key
+with a number that rises at each change.  The manager asks the leader for the newest lock, because
+its own log may still be replaying older ones.  When autolock is turned on, the keys that were
+stored unencrypted are replaced: the Raft files are rewritten with a new key, and the certificate is
+renewed.
 """
 
 import asyncio
@@ -47,18 +49,18 @@ class Autolock:
         self._identity = identity
         self._save_identity = keep
         self._renew_certificate = renew_certificate
-        self._bell = Bell()
+        self._wakeup = Bell()
 
     async def run(self) -> None:
         """Apply autolock changes until cancelled.  Raises StateError if Raft's storage fails."""
-        self._bell.ring()
-        with self._manager.store.ringing(Kind.CLUSTER, self._bell.ring):
+        self._wakeup.ring()
+        with self._manager.store.ringing(Kind.CLUSTER, self._wakeup.ring):
             while True:
-                await self._bell.wait()
+                await self._wakeup.wait()
                 try:
-                    await self._reseal()
+                    await self._reencrypt_raft_files()
                     await self._apply_newest_lock()
-                    await self._reseal()
+                    await self._reencrypt_raft_files()
                     if self._identity().is_key_to_change:
                         self._renew_certificate()
                 except StateError:
@@ -69,7 +71,7 @@ class Autolock:
                         extra={"reason": str(error)},
                     )
                     await asyncio.sleep(AGAIN_S)
-                    self._bell.ring()
+                    self._wakeup.ring()
 
     async def _apply_newest_lock(self) -> None:
         cluster = self._manager.store.glance().cluster
@@ -98,7 +100,7 @@ class Autolock:
             return manager.authority.present_lock()
         return unpack(await manager.call_leader(methods.LOCK, b""), Lock)
 
-    async def _reseal(self) -> None:
+    async def _reencrypt_raft_files(self) -> None:
         """Rewrite the Raft files if some may still be encrypted with the former key."""
         identity = self._identity()
         if not identity.former_raft_key:

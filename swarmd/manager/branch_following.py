@@ -1,4 +1,9 @@
-"""The leader's loop that follows git branches.  A follower process reads each repository."""
+"""The leader's loop that deploys the new commits of git branches.
+
+A stack can *follow* a git branch.  The leader then looks up the branch's newest commit at an
+interval, deploys it if it is new, and records whether that deployment succeeded.  A child process,
+the *follower*, reads the repository and sends the deployment.
+"""
 
 import asyncio
 import functools
@@ -57,7 +62,8 @@ async def follow_branches(store: Store, ports: Ports) -> None:
 def _list_active(view: View) -> dict[str, FollowedBranch]:
     """Return the branches that are not suspended, by the digest of their token.
 
-    That digest changes whenever following starts anew.
+    Each followed branch has an access token of its own.  The token, and so its digest, changes
+    whenever a user starts to follow the branch anew.
     """
     followed = list_followed(view.cluster)
     return {token.digest: branch for token, branch in followed if not branch.suspension}
@@ -79,7 +85,7 @@ class _Poller:
         check_at = 0.0
         while branch := self._get_branch():
             try:
-                # Change nothing, so that `_update` only judges the commit that was sent.
+                # With this no-op, `_update` only records the outcome of the last deployed commit.
                 await self._update(lambda _view, unchanged: unchanged)
                 if now() >= check_at:
                     await self._check(branch)
@@ -96,7 +102,7 @@ class _Poller:
         return _list_active(self._store.glance()).get(self._digest)
 
     async def _check(self, branch: FollowedBranch) -> None:
-        """Look up the newest commit, and send it if it is due."""
+        """Look up the newest commit, and deploy it if it is due."""
         try:
             head = (await self._run_follower(branch)).commit
             await self._update(lambda view, stored: note_head(view, stored, head))

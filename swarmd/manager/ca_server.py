@@ -1,8 +1,9 @@
-"""The CA's calls, which hand out the root, admit nodes and renew certificates.
+"""Answers the CA's calls, which return the root certificate, admit nodes and renew certificates.
 
-Any manager returns the root.  The leader handles the other calls, because they write.  A join is
-identified by its certificate request, so repeating it yields the same node.  A joining host never
-chooses its id.  Only the invitation of a take-over gives it a predetermined one.
+Any manager returns the root certificate.  The leader handles the other calls, because they write to
+the store.  A new node's id is derived from its certificate request, so a repeated request yields
+the same node, and a joining host cannot choose its id.  The exception is a host that joins with an
+invitation, which names the id in advance.
 """
 
 import asyncio

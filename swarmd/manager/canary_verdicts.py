@@ -1,6 +1,8 @@
-"""The leader's loop that reads the proxies' figures while a canary is on trial.
+"""The leader's loop that judges canary updates by the proxies' statistics.
 
-`api.writes.verdict` decides on them.
+In a *canary* update, a few tasks run the new version first.  While the canary is *on trial*, this
+loop collects the proxies' request statistics (the *figures*).  `api.writes.verdict` then decides
+from them whether the update goes on.
 """
 
 import asyncio
@@ -25,6 +27,7 @@ from swarmd.store.view import View
 
 log = logging.getLogger(__name__)
 
+#: The interval between two readings of the statistics.
 PERIOD_S: Seconds = 3.0
 
 
@@ -42,11 +45,12 @@ class CanaryVerdicts:
     def __init__(self, store: Store, read: ReadSamples, windows: Windows | None = None) -> None:
         self._store = store
         self._read = read
-        self._bell = Bell()
-        #: only the windows can tell a 401 from another 4xx
+        self._wakeup = Bell()
+        #: the routes' recent traffic; unlike the figures, it tells a 401 from other 4xx responses
         self._windows = windows
-        #: services that may be on trial
+        #: the services that may be on trial, as an ordered set
         self._services: dict[ServiceID, None] = {}
+        #: for each trial, what its counters have gained from one reading to the next
         self._growths: dict[_Trial, Growth] = {}
 
     async def run(self) -> None:
@@ -56,7 +60,7 @@ class CanaryVerdicts:
             self._on_change(None)
             while True:
                 while not self._services:
-                    await self._bell.wait()
+                    await self._wakeup.wait()
                 await self._read_and_weigh()
                 await asyncio.sleep(PERIOD_S)
         finally:
@@ -64,7 +68,7 @@ class CanaryVerdicts:
 
     def _on_change(self, touched: Sequence[Touched] | None) -> None:
         view = self._store.glance()
-        if touched is None:
+        if touched is None:  # any record may have changed
             service_ids = list(view.services())
         else:
             service_ids = [
@@ -73,7 +77,7 @@ class CanaryVerdicts:
         for service_id in service_ids:
             if (service := view.service(service_id)) and is_on_trial(view, service):
                 self._services[service_id] = None
-                self._bell.ring()
+                self._wakeup.ring()
 
     async def _read_and_weigh(self) -> None:
         view = self._store.view()

@@ -2,7 +2,8 @@
 
 A restarted manager applies nothing after its snapshot until a leader tells it what is committed.
 Without a majority that never happens, and its store may lack thousands of acknowledged writes.  So
-the export replays the rest of the log on a copy, and holds what a recovery would keep.
+the export replays the rest of the log on a copy of the store.  It then has the same state that a
+recovery from this manager would have.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ if TYPE_CHECKING:
 async def export(manager: Manager, clock: Clock) -> State:
     """Return the manager's state.
 
-    Raises NoLeaderError if it has none, and StateError if it is unreadable.
+    Raises NoLeaderError if the manager has no state yet, and StateError if its state is unreadable.
     """
     from swarmd.manager import _unapplied  # noqa: PLC0415 - a worker does not need it
 

@@ -5,8 +5,9 @@ a new key for a whole period before any encrypts with it, and accept it for one 
 afterwards (`gossip.keyring`).  A node that was offline for longer gets the keys through its
 session.
 
-Overdue rotations follow one another a minute apart.  Removing a node, or completing a root rotation,
-makes one overdue for each key.
+If several rotations are overdue, they follow one another a minute apart.  When a node is removed,
+or the root certificate is replaced, all keys count as expired, so that they are all replaced within
+minutes.
 
 Source: swarmkit manager/keymanager (DefaultKeyRotationInterval).
 """
@@ -29,6 +30,7 @@ from swarmd.store.view import View
 
 log = logging.getLogger(__name__)
 
+#: The time between two rotations, in nanoseconds.
 PERIOD: Timestamp = GOSSIP_KEY_LIFE // MOST_KEYS
 #: The wait before each rotation, during which all nodes get the keys of the previous one.
 SPREAD_S: Seconds = 60.0
@@ -46,17 +48,17 @@ class GossipKeys:
     def __init__(self, store: Store, random: Random) -> None:
         self._store = store
         self._random = random
-        self._bell = Bell()
+        self._wakeup = Bell()
 
     async def run(self) -> None:
         """Rotate the keys until cancelled.  Raises SwarmError if a rotation cannot be written."""
-        with self._store.ringing(Kind.CLUSTER, self._bell.ring):
+        with self._store.ringing(Kind.CLUSTER, self._wakeup.ring):
             while True:
                 cluster = self._store.view().cluster
                 if cluster is None:
-                    await self._bell.wait(None)
+                    await self._wakeup.wait(None)
                 elif (remaining_ns := due_at(cluster) - self._store.now()) > 0:
-                    await self._bell.wait(remaining_ns / 1e9)
+                    await self._wakeup.wait(remaining_ns / 1e9)
                 else:
                     await asyncio.sleep(SPREAD_S)
                     await self._rotate()

@@ -44,7 +44,7 @@ class RoleWatcherHooks(msgspec.Struct, frozen=True, kw_only=True):
     """What `RoleWatcher` calls in its node."""
 
     witness: Witness
-    #: whether a node may speak for a Raft member
+    #: tells whether a node is currently allowed to be a Raft member
     believes: Believes
     #: tells a node where the managers are
     announce: Announce
@@ -61,7 +61,8 @@ class RoleWatcherHooks(msgspec.Struct, frozen=True, kw_only=True):
     proxies: ProxyCalls | None = None
     volumes: VolumeReports | None = None
     ensure_on: EnsureOn | None = None
-    #: the calls to the nodes, and `ApiHooks.forward`
+    #: for moving Compose projects into and out of the swarm: the calls to the nodes, and
+    #: `ApiHooks.forward`
     handovers: tuple[TakeOverCalls, Handler] | None = None
     find_copy: FindCopy | None = None
 

@@ -1,4 +1,9 @@
-"""The loops that only the leader runs."""
+"""The loops that only the leader runs.
+
+A new `LeaderLoops` is created each time this manager becomes the leader, and is cancelled when it
+loses the lead.  Most loops start at once.  Those of optional features start only when the swarm
+first uses the feature.
+"""
 
 import asyncio
 from collections.abc import Sequence
@@ -71,14 +76,14 @@ class LeaderLoops:
         contact = Contact(store.now(), self.dispatcher.is_silent)
         self._lazy = make_lazy_loops(store, ports, contact, node.volumes, node)
         self.operations = Operations(store, ports.crypto, contact, advance_saves)
-        #: rung when a loop that has not started may have work
-        self._need_bell = Bell()
-        self.routes = RouteFeed(store, ports.crypto, self._need_bell.ring)
+        #: signalled when a loop that has not started may have work
+        self._demand_wakeup = Bell()
+        self.routes = RouteFeed(store, ports.crypto, self._demand_wakeup.ring)
         self.traffic = TrafficMonitor(store, self.routes, node.proxies)
         self._canary_verdicts = CanaryVerdicts(store, node.samples, self.traffic.windows)
         self._release_verdicts = ReleaseVerdicts(store, self.traffic.windows)
         self._certificate_orders = Ordering(
-            store, ports, self.routes.take_certificates, self._need_bell.ring
+            store, ports, self.routes.take_certificates, self._demand_wakeup.ring
         )
         self.survey = Survey(
             store,
@@ -94,8 +99,8 @@ class LeaderLoops:
 
     async def run(self) -> None:
         """Run the leader's loops until cancelled, restarting any that fails."""
-        logins = self._store.ringing(Kind.LOGIN, self._need_bell.ring)
-        receivers = self._store.ringing(Kind.RECEIVER, self._need_bell.ring)
+        logins = self._store.ringing(Kind.LOGIN, self._demand_wakeup.ring)
+        receivers = self._store.ringing(Kind.RECEIVER, self._demand_wakeup.ring)
         unwatch = self._store.watch(self._mark_needed)
         try:
             self._mark_needed(None)
@@ -108,7 +113,7 @@ class LeaderLoops:
         for name in list_needed_loops(self._store.glance(), touched):
             if not self._lazy[name].is_needed:
                 self._lazy[name].is_needed = True
-                self._need_bell.ring()
+                self._demand_wakeup.ring()
 
     async def _run(self) -> None:
         async with asyncio.TaskGroup() as group:
@@ -134,7 +139,7 @@ class LeaderLoops:
             await self._start_when_needed(group)
 
     async def _start_when_needed(self, group: asyncio.TaskGroup) -> None:
-        """Start each of the optional loops once it has work, which in most swarms it never has."""
+        """Start each optional loop as soon as it has work.  In most swarms, most never start."""
         idle: dict[str, _OnDemand] = {
             "certificates": self._certificate_orders,
             "registry logins": self._login_renewal,
@@ -142,8 +147,8 @@ class LeaderLoops:
             "traffic of routes": self.traffic,
             "notifications": self._notifications,
         }
-        self._need_bell.ring()
+        self._demand_wakeup.ring()
         while idle:
-            await self._need_bell.wait()
+            await self._demand_wakeup.wait()
             for name in [name for name, loop in idle.items() if loop.is_needed]:
                 group.create_task(self._supervise(name, idle.pop(name).run))

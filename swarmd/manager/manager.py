@@ -225,10 +225,11 @@ class Manager:
     def _on_raft_change(self) -> None:
         """Wake the waiters, and drop the connections to a deposed leader.
 
-        Its host may have lost power, so the calls to it are given up in favour of the new leader.
+        The former leader's host may have lost power.  Calls to it would then hang, so they are
+        ended, and can be repeated at the new leader.
         """
         term = self.raft.leading_term()
-        if term is None or term != self._known_term:  # a leader's own commits wake nobody
+        if term is None or term != self._known_term:  # skip mere commits within one term
             self._known_term = term
             self._changed.set()
         leader = self.raft.leader
@@ -240,7 +241,7 @@ class Manager:
         self._hooks.node.on_change()
 
     def _apply_raft_settings(self, touched: Sequence[Touched] | None) -> None:
-        """Apply the operator's Raft settings.  The election times stay fixed while it runs."""
+        """Apply the swarm's Raft settings.  Election timeouts do not change while Raft runs."""
         cluster = self.store.glance().cluster
         if cluster is None or not touches(touched, Kind.CLUSTER):
             return

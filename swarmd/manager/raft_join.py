@@ -1,4 +1,8 @@
-"""A manager's request to become a Raft member, and the rules for it."""
+"""Defines a manager's request to become a Raft member, and the rules for accepting it.
+
+A node *enlists* by sending the leader its Raft id and address.  The leader records it as a learner,
+and `raft_membership` later makes it a voter.
+"""
 
 import msgspec
 

@@ -1,4 +1,10 @@
-"""The leader's loop that keeps Raft's members in line with the nodes' records."""
+"""The leader's loop that keeps Raft's members in line with the nodes' records.
+
+The nodes' records say which nodes should be managers.  `roles` compares them with Raft's members
+and names the next change, and this loop carries it out.  The loop also replaces lost managers if
+the swarm is set to do so (`succession`).  It raises the *feature level*, the version of the records
+that all managers understand.
+"""
 
 import asyncio
 import logging
@@ -50,20 +56,20 @@ class Membership:
     def __init__(self, store: Store, raft: Raft) -> None:
         self._store = store
         self._raft = raft
-        #: rung when a node's record or the settings have changed; Raft's members need no watch,
-        #: because only this loop changes them
-        self._bell = Bell()
+        #: signalled when a node's record or the settings have changed; Raft's members need no
+        #: watch, because only this loop changes them
+        self._wakeup = Bell()
 
     async def run(self) -> None:
         """Make one membership change at a time, until cancelled."""
         with (
-            self._store.ringing(Kind.NODE, self._bell.ring),
+            self._store.ringing(Kind.NODE, self._wakeup.ring),
             self._store.ringing(Kind.CLUSTER, self._on_cluster_change),
         ):
             while True:
                 change = self._choose_change()
                 if change is None:
-                    await self._bell.wait(LOOK_S if self._replaces_lost_managers() else None)
+                    await self._wakeup.wait(LOOK_S if self._replaces_lost_managers() else None)
                 elif not await self._try_change(change):
                     await asyncio.sleep(AGAIN_S)
 
@@ -74,7 +80,7 @@ class Membership:
 
     def _on_cluster_change(self) -> None:
         if self._replaces_lost_managers():
-            self._bell.ring()
+            self._wakeup.ring()
 
     async def _try_change(self, change: RoleChange | Succeed) -> bool:
         try:

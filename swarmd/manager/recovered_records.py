@@ -1,4 +1,8 @@
-"""The changes to the records with which a swarm begins after a recovery or restore."""
+"""Computes the first changes to the records after a swarm is recovered or restored.
+
+A recovery or restore makes this node the only manager, and begins a new *epoch*, which is
+identified by `begun_at`.  All other managers become workers.
+"""
 
 from collections.abc import Sequence
 

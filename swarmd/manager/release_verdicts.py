@@ -1,6 +1,8 @@
-"""The leader's loop that judges updates by their HTTP answers, with `routes.release_watch`.
+"""The leader's loop that judges the new version of a service by its HTTP responses.
 
-It stores a verdict only when that has changed.
+After a service with HTTP routes is updated, this loop passes the recent responses of its tasks
+(from `Windows`) to `routes.release_watch`, which decides whether the new version works.  The
+verdict (an `AnswerCheck`) is stored only when it has changed.
 """
 
 import logging
@@ -40,13 +42,13 @@ class _Watched:
 class ReleaseVerdicts:
     """Judges updates during one leadership term.
 
-    It has no timer while all routed services are proven.
+    It sleeps without a timer while no service's version awaits a verdict.
     """
 
     def __init__(self, store: Store, windows: Windows) -> None:
         self._store = store
         self._windows = windows
-        self._bell = Bell()
+        self._wakeup = Bell()
         #: the watched services, each with None while it has no traffic
         self._services: dict[ServiceID, _Watched | None] = {}
 
@@ -58,13 +60,13 @@ class ReleaseVerdicts:
             while True:
                 for service_id in list(self._services):
                     await self._judge(service_id)
-                await self._bell.wait(_INTERVAL_S if self._services else None)
+                await self._wakeup.wait(_INTERVAL_S if self._services else None)
         finally:
             unwatch()
 
     def _on_change(self, touched: Sequence[Touched] | None) -> None:
         view = self._store.glance()
-        if touched is None:
+        if touched is None:  # any record may have changed
             service_ids = list(view.services())
         else:
             service_ids = [
@@ -73,7 +75,7 @@ class ReleaseVerdicts:
         for service_id in service_ids:
             if (service := view.service(service_id)) and is_watched(view, service):
                 self._services.setdefault(service_id)
-                self._bell.ring()
+                self._wakeup.ring()
 
     async def _judge(self, service_id: ServiceID) -> None:
         view = self._store.view()

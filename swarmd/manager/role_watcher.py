@@ -1,4 +1,9 @@
-"""Starts and stops the node's manager, following the role in the node's certificate."""
+"""Starts and stops the node's manager, following the role in the node's certificate.
+
+The node's `Identity` holds its role, certificate and Raft id, and is saved on its disk.  After a
+promotion, the watcher creates Raft files, starts a `Manager`, and asks the leader to add it to Raft
+(to *enlist* it).  After a demotion, it stops the manager and deletes those files (it *retires*).
+"""
 
 from __future__ import annotations
 
@@ -36,9 +41,9 @@ log = logging.getLogger(__name__)
 
 #: The interval between checks that this manager is a Raft member.
 ENLIST_AGAIN_S = 0.5
-#: The timeout of a request to become one.
+#: The timeout of a request to become a Raft member.
 ENLIST_CALL_S = 10.0
-#: Retry interval while the disk is full.
+#: The pause between attempts to save the identity or the Raft files while the disk is full.
 KEEP_AGAIN_S = 1.0
 
 
@@ -210,9 +215,10 @@ class RoleWatcher:
     async def _enlist(self, manager: Manager, identity: Identity) -> None:
         """Ask the leader to make this node a Raft member, whenever its record is not current.
 
-        That can happen at any time.  The node may be demoted and promoted again before it hears of
-        either, and so lose its member without noticing.  It may also run another version of swarmd
-        than before, or have another address.  A needless request changes nothing.
+        The record can become outdated at any time.  The node may be demoted and promoted again
+        before it hears of either, and so lose its membership without noticing.  It may also run
+        another version of swarmd than before, or have another address.  A needless request changes
+        nothing.
         """
         while True:
             call = EnlistCall(

@@ -29,16 +29,16 @@ class RootRotation:
         self._store = store
         self._random = random
         self._crypto = crypto
-        self._bell = Bell()
+        self._wakeup = Bell()
 
     async def run(self) -> None:
         """Run until cancelled.  Raises SwarmError if a completed rotation cannot be written."""
-        ring = self._bell.ring
+        ring = self._wakeup.ring
         with self._store.ringing(Kind.CLUSTER, ring), self._store.ringing(Kind.NODE, ring):
             while True:
                 if self._find_finished_rotation(self._store.view()) is not None:
                     await self._finish()
-                await self._bell.wait()
+                await self._wakeup.wait()
 
     def _find_finished_rotation(self, view: View) -> Cluster | None:
         """Return the cluster if its rotation can end, because all nodes use the next root."""
@@ -46,7 +46,8 @@ class RootRotation:
         if cluster is None or cluster.rotation is None:
             return None
         issuer = self._crypto.facts(cluster.rotation.certificate)
-        return None if laggards(view.nodes().values(), issuer) else cluster
+        nodes_with_old_root = laggards(view.nodes().values(), issuer)
+        return None if nodes_with_old_root else cluster
 
     async def _finish(self) -> None:
         secrets = JoinSecrets(

@@ -1,9 +1,9 @@
 """The loop that destroys the keys of secrets that are gone; runs on every manager.
 
-Raft keeps these keys apart from its log (`raft.keys`).  When a secret is removed, its key is
-deleted from this manager's disk.  That makes its data unreadable in the journal, the snapshots and
-any copies of them.  Saved plans, logins, receivers and the certificates of routes are treated like
-secrets.
+Each secret is encrypted with a key of its own, which Raft keeps apart from its log (`raft.keys`).
+When a secret is removed, its key is deleted from this manager's disk.  That makes its data
+unreadable in the journal, the snapshots and any copies of them.  Saved plans, logins, receivers and
+the certificates of routes are treated like secrets.
 """
 
 import asyncio
@@ -31,20 +31,20 @@ class SecretKeys:
     def __init__(self, store: Store, raft: Raft) -> None:
         self._store = store
         self._raft = raft
-        self._bell = Bell()
-        self._bell.ring()  # an earlier process may have left keys behind
+        self._wakeup = Bell()
+        self._wakeup.ring()  # an earlier process may have left keys behind
 
     async def run(self) -> None:
         """Destroy unused keys until cancelled."""
         with (
-            self._store.ringing(Kind.SECRET, self._bell.ring),
-            self._store.ringing(Kind.PLAN, self._bell.ring),
-            self._store.ringing(Kind.CERTIFICATE, self._bell.ring),
-            self._store.ringing(Kind.LOGIN, self._bell.ring),
-            self._store.ringing(Kind.RECEIVER, self._bell.ring),
+            self._store.ringing(Kind.SECRET, self._wakeup.ring),
+            self._store.ringing(Kind.PLAN, self._wakeup.ring),
+            self._store.ringing(Kind.CERTIFICATE, self._wakeup.ring),
+            self._store.ringing(Kind.LOGIN, self._wakeup.ring),
+            self._store.ringing(Kind.RECEIVER, self._wakeup.ring),
         ):
             while True:
-                await self._bell.wait(LOOK_AGAIN_S)
+                await self._wakeup.wait(LOOK_AGAIN_S)
                 await asyncio.sleep(PAUSE_S)
                 view = self._store.view()
                 try:
@@ -58,10 +58,10 @@ class SecretKeys:
                         }
                     )
                 except UnavailableError:
-                    self._bell.ring()  # the member is starting
+                    self._wakeup.ring()  # Raft is still starting, so try again
                 except OSError as error:
                     log.warning(
                         "keys of removed secrets could not be destroyed, trying again",
                         extra={"reason": str(error), "retry_s": PAUSE_S},
                     )
-                    self._bell.ring()
+                    self._wakeup.ring()

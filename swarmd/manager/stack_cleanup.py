@@ -1,6 +1,7 @@
 """The leader's loop that deletes expired plans, removed stacks and retired networks.
 
-`api.writes.cleanup` decides which.
+A *plan* is a deployment that was saved to be applied later.  `api.writes.cleanup` decides which
+records to delete.
 """
 
 import asyncio

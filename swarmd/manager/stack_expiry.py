@@ -1,6 +1,8 @@
 """The leader's loop that removes expired stacks.
 
-All progress is in their records, so the next leader can continue.
+A stack can be deployed with a time to live (TTL), as for a preview.  When the TTL runs out, the
+stack is removed together with its volumes and backups.  All progress is in the stack's `Expiry`
+record, so the next leader can continue.
 """
 
 import asyncio
@@ -31,12 +33,16 @@ from swarmd.volumes.report import VolumeReports
 log = logging.getLogger(__name__)
 
 _POLL_INTERVAL_S: Seconds = 2.0
-#: Attempts back off to this interval, because each asks all nodes, and one may be away for days.
+#: The clean-up backs off to this interval, because each attempt asks all nodes, and a node may be
+#: down for days.
 _MAX_RETRY_INTERVAL_S: Seconds = 60.0
 
 
 class ExpiryLoop:
-    """Counts TTLs down and deletes volumes, in two tasks so that a slow node delays no count."""
+    """Counts TTLs down, and deletes the data of expired stacks.
+
+    These are two tasks, so that a slow node does not delay the countdown.
+    """
 
     def __init__(
         self, store: Store, volumes: VolumeReports, catalog: Catalog | None = None

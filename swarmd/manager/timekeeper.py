@@ -1,7 +1,9 @@
 """Keeps one manager's wrong clock from moving cluster time.
 
-A follower takes the leader's time.  A manager that becomes the leader before it has followed one
-asks the others first.  The leader slews cluster time towards the median of all managers' clocks.
+*Cluster time* is the clock by which the swarm dates its records and deadlines.  A follower takes it
+from the leader.  A manager that becomes the leader before it has followed any leader asks the other
+managers for the time first.  The leader slews cluster time towards the median of all managers' wall
+clocks.
 """
 
 import asyncio
@@ -36,7 +38,7 @@ class ClockReading(Record, frozen=True, kw_only=True):
     """A manager's clocks."""
 
     wall: Timestamp
-    #: None until the manager has led, or has taken the time of a manager that has
+    #: None until the manager has been the leader, or has got cluster time from another manager
     cluster_time: Timestamp | None = None
     #: how many resets of cluster time it has applied
     resets: int = 0

@@ -1,4 +1,8 @@
-"""Keeps the lead away from a witness, which may be a small machine at the end of a slow link."""
+"""Transfers the leadership to another manager if this manager is a witness.
+
+A *witness* is a manager that exists only to vote.  It may be a small machine at the end of a slow
+link, so it hands over whenever Raft elects it.
+"""
 
 import asyncio
 import logging
@@ -14,7 +18,7 @@ from swarmd.store.view import View
 log = logging.getLogger(__name__)
 
 _INTERVAL_S: Seconds = 2.0
-#: The long pause after a failed transfer, because no write is accepted while one is tried.
+#: The long pause after a failed transfer, because Raft accepts no write during a transfer.
 _RETRY_S: Seconds = 60.0
 
 

@@ -1,4 +1,4 @@
-"""Keeps services on the image that their tag points to.  It is loaded once a service asks for it.
+"""Updates services when their image's tag points to a new digest.  It is imported on first use.
 
 The invariant is that an image which was rolled back is not deployed again by itself.  The service's
 record lists the digests that it has run, and a return to an earlier one rejects the later ones

@@ -1,5 +1,10 @@
 """Decides when a registry is asked about a followed tag, and what its answer changes.
 
+A service *follows* its image's tag if it is to be updated whenever the tag points to a new digest.
+Its `Following` record is called `state` here.  The tag is checked on a schedule, and an update may
+begin only in the *window*, the hour after a scheduled time.  A digest is *rejected* once the
+service was rolled back from it, and *offered* while it is a candidate for an update.
+
 A check that finds nothing new writes nothing.  So a new leader cannot know whether the last check
 was made, and repeats it if its window is still open.  This module does no I/O.
 """

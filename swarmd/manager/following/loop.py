@@ -1,4 +1,9 @@
-"""The leader's loop that asks registries about followed tags, and writes the decisions."""
+"""The leader's loop that asks registries about followed tags, and writes the decisions.
+
+A service *follows* its image's tag if it is to be updated whenever the tag points to a new digest.
+The pure modules `checks` and `updates` decide when to ask and what to change.  This loop makes the
+requests, and commits their decisions.
+"""
 
 import asyncio
 import logging
@@ -253,10 +258,10 @@ def _record_answer(
     service: Service,
     now: Timestamp,
 ) -> Sequence[Change]:
-    """Store a digest, an error, or another service's pause.
+    """Store a digest, an error, or the rate limit that another service has run into.
 
-    The answer is dropped if the service has another image by now, because that may be newer than
-    the answer.
+    The answer is dropped if the service has another image by now, because that image may be newer
+    than the answer.
     """
     before = service_at_lookup.following
     state = service.following

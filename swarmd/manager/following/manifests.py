@@ -1,7 +1,9 @@
 """Compares the images of a tag by the manifests that a service's nodes would pull.
 
-Comparing digests is not enough, because an index gets a new digest with each architecture's build,
-and with each attestation.  This module does no I/O.
+A tag's digest usually names an *index*, which lists one manifest for each platform.  Comparing
+digests is not enough, because the index gets a new digest with each architecture's build, and with
+each attestation.  A service's `Following` record (`state`) caches a hash of the manifests for each
+digest and architecture.  This module does no I/O.
 """
 
 from collections.abc import Mapping, Sequence

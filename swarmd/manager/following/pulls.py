@@ -1,5 +1,9 @@
 """Makes nodes pull a followed tag's new image before an update, and asks for its volumes.
 
+A service *follows* its image's tag if it is to be updated whenever the tag points to a new digest.
+The nodes also report the paths that the new image declares with `VOLUME`, so that an update which
+would lose data can be refused.
+
 The results are not stored.  A new leader asks again, and the nodes have the image by then.
 """
 

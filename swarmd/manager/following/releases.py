@@ -1,7 +1,9 @@
 """Decides which services get a tag's new image together, and what prevents that.
 
-The services of a stack that follow one tag get its image in one write.  Their dependencies then run
-a migration first, as in any deployment.  This module does no I/O.
+A service *follows* its image's tag if it is to be updated whenever the tag points to a new digest.
+A *release* is the update of all services of a stack that follow the same tag, in one write.  So a
+job that they depend on, such as a migration, runs first, as in any deployment.  This module does no
+I/O.
 """
 
 from collections.abc import Mapping, Sequence

@@ -1,7 +1,9 @@
 """Decides the steps to a tag's new image: the backup, the update, and its rollback.
 
-Each step follows from the records and the nodes' pulls, so the next leader can continue.  This
-module does no I/O.
+A service *follows* its image's tag if it is to be updated whenever the tag points to a new digest.
+Its `Following` record is called `state` here, and a `Release` is the group of services that are
+updated together.  Each step is computed from the records and from the results of the nodes' pulls,
+so the next leader can continue.  This module does no I/O.
 """
 
 from collections.abc import Mapping, Sequence
@@ -141,9 +143,10 @@ def _describe_activity(view: View, service: Service) -> str:
 
 
 def _describe_unready_service(view: View, service: Service, now: Timestamp) -> str:
-    """Describe a service at the same home that is still starting, or return "".
+    """Describe a service that shares these volumes and is still starting, or return "".
 
-    A backup may have stopped the database too, and a good image would fail without it.
+    The backup before the update may have stopped the database too.  A good image would then fail,
+    because the database is not back yet.
     """
     judge = Judge(view, now, excused=view.services())  # the new image may end a crash loop
     for member in sharers(view, _get_home_owner(view, service), 1):
@@ -215,6 +218,7 @@ def _update(view: View, release: Release, state: Following, now: Timestamp) -> S
     changes = [change for member in release.members for change in _update_one(view, member, now)]
     names = ", ".join(member.name for member in release.members)
     images = f"{short_image(state.tag)} to {short_image(state.latest)}"
+    # `recorded` adds the changes that write the stack's new revision.
     if len(release.members) == 1:
         return recorded(view, changes, now, Author(PRINCIPAL, message=f"{names} follows {images}"))
     author = Author(
