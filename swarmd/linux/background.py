@@ -1,4 +1,9 @@
-"""Starts helper processes that outlive the daemon, drops their privileges, and spots stale ones."""
+"""Starts helper processes that outlive the daemon, drops their privileges, and spots stale ones.
+
+A *helper* is a process, such as a proxy, that must keep running while swarmd restarts.  Under
+systemd, each helper gets a unit of its own.  A helper is stale if an update has replaced its
+program.
+"""
 
 import contextlib
 import itertools

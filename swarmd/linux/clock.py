@@ -1,4 +1,7 @@
-"""The production Clock and Random ports, the only place where time and randomness are read."""
+"""Implements the `Clock` and `Random` interfaces on the real host.
+
+This is the only place where the real time and randomness are read.
+"""
 
 import secrets
 import time

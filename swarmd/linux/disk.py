@@ -1,4 +1,4 @@
-"""The production Disk port: a directory of files that survive a power cut.
+"""Implements the `Disk` interface: a directory of files that survive a power cut.
 
 A file is replaced by writing a temporary file beside it, syncing that, renaming it, and syncing the
 folder.  A crash therefore leaves either the old file or the new one.  Names that begin with a dot
@@ -25,8 +25,8 @@ LOGS_FOLDER = "task-logs"
 _LOCK = ".lock"
 #: The suffix of files that are still being written.
 _TEMPORARY_SUFFIX = ".new"
-#: The page cache keeps a large write in folios of up to 2 MiB.  Each small change to one, such as a
-#: batch in the journal, then dirties and scans all of it.
+#: The page cache keeps a large write in folios of up to 2 MiB.  Each small change to such a
+#: folio, as by an append to Raft's journal, then dirties and scans all of it.
 _MAX_WRITE_BYTES = 64 * 1024
 
 

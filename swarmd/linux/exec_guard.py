@@ -1,6 +1,7 @@
 """Ends a command that the engine runs in a container, once the process that asked for it is gone.
 
-The engine has no call for that, and lets the command run on when its client disconnects.
+The engine has no call that ends an exec, and lets the command run on when its client disconnects.
+So a forked child, the *guard*, waits for its parent to end, and then signals the command itself.
 """
 
 import contextlib
@@ -87,7 +88,8 @@ def _select_members(processes: list[_Process], sessions: set[int]) -> set[int]:
 
     The sessions of those descendants are added to `sessions`.
 
-    The runtime gives the command a session, which its orphans keep.  `su` starts another one.
+    The container runtime starts the command in a session of its own, and orphaned children stay in
+    that session.  Programs such as `su` start a further session.
     """
     members: set[int] = set()
     while new_members := [

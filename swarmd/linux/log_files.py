@@ -1,7 +1,8 @@
-"""The LogFiles port: a directory, and grep.
+"""Implements the `LogFiles` interface, which stores the kept logs of tasks and searches them.
 
-A pattern comes from a user, so the daemon never runs it.  grep does, one process at a time, with a
-low priority and limits of CPU time and memory.
+A search pattern comes from a user, and may be very costly to match.  So the daemon leaves the
+matching to grep, which runs one process at a time, with a low priority and limits on CPU time and
+memory.
 """
 
 import asyncio

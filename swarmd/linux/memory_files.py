@@ -1,6 +1,8 @@
-"""The production MemoryFiles port: folders in a file system that never leaves memory.
+"""Implements the `MemoryFiles` interface: folders in a file system that never leaves memory.
 
-The daemon mounts that file system when the first folder is written, and the engine's containers get
+These folders hold files such as the tasks' secrets, which must never reach a disk.
+
+The daemon mounts the file system when the first folder is written, and the engine's containers get
 parts of it as bind mounts.  It stays mounted when the daemon ends.  Every call opens the root,
 checks that it is such a file system, and then works through that descriptor, so nothing can be
 written to a disk by mistake.  A folder is created under a name that begins with a dot, and renamed

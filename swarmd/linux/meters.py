@@ -1,6 +1,7 @@
-"""The Meters port on /proc and on cgroups, v1 and v2.
+"""Implements the `Meters` interface, which measures CPU, memory and disk usage.
 
-The engine's `stats` call is not used: it takes a second and a request for each container.
+The figures come from /proc and from cgroups v1 or v2.  The engine's `stats` call is not used,
+because it takes one request and a second for each container.
 """
 
 import asyncio

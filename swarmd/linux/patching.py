@@ -21,8 +21,8 @@ async def patch_files(
 ) -> None:
     """Update the named files in `target` from those in `source`.
 
-    A file that fails keeps a wrong modification time, so rsync copies it later.  Raises
-    ProgramError or OSError.
+    If a file cannot be updated, its modification time still differs, so rsync copies it later.
+    Raises ProgramError or OSError.
     """
     cancelled = threading.Event()
     thread = ThreadPoolExecutor(1, "confined")

@@ -1,4 +1,8 @@
-"""Gives a program a socket that leads to another node, through a connection between the two."""
+"""Runs a program with a socket that leads to another node.
+
+Programs such as rsync and `btrfs send` cannot use swarmd's TLS connections.  So the program gets
+one end of a socket pair, and this module relays between the other end and the connection.
+"""
 
 import asyncio
 import contextlib

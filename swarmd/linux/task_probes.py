@@ -1,6 +1,7 @@
-"""The TaskProbes port, which uses a socket in the container's network namespace.
+"""Implements the `TaskProbes` interface, which checks whether a task's server answers.
 
-Only the status line of an answer is examined, so no redirect is followed and no body is kept.
+A probe opens a TCP, HTTP or HTTPS connection from inside the container's network namespace.  Only
+the status line of an HTTP response is examined, so no redirect is followed and no body is kept.
 """
 
 import asyncio

@@ -1,7 +1,7 @@
 """Runs blocking calls in one thread, in the order they were given.
 
-Every commit and every change of rules passes through here.  An executor would add a second future
-and its locks to each call.
+Every write to Raft's journal and every change of firewall rules passes through here.  A
+`ThreadPoolExecutor` is not used, because it would add a second future and its locks to each call.
 """
 
 import asyncio

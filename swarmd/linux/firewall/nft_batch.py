@@ -1,4 +1,4 @@
-"""Encodes the nftables transaction of a change of backends or services as netlink messages.
+"""Encodes small nftables transactions, such as a change of backends, as netlink messages.
 
 libnftables reads all chains and sets of a table before each transaction, which costs more than the
 change itself.  So the few kinds of lines that such a change has are encoded here, as the library
@@ -236,8 +236,8 @@ def _encode_elements(
 ) -> Iterator[bytes]:
     kind, flags = (_NEWSETELEM, CREATE | _EXCLUSIVE) if is_added else (_DELSETELEM, 0)
     for start in range(0, len(elements), _ELEMENTS_PER_MESSAGE):
-        portion = b"".join(elements[start : start + _ELEMENTS_PER_MESSAGE])
-        yield _message(family, kind, flags, location + _nested(3, portion))
+        batch = b"".join(elements[start : start + _ELEMENTS_PER_MESSAGE])
+        yield _message(family, kind, flags, location + _nested(3, batch))
 
 
 def _encode_zone_update(fields: list[str], zone: int) -> bytes:

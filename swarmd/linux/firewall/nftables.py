@@ -29,7 +29,10 @@ _SPARE_DESCRIPTORS = 8
 
 
 class CrowdedError(Exception):
-    """Nothing was done, because so many files are open that the library would end the process."""
+    """Too many files are open for libnftables, so the transaction was not run.
+
+    The library would end the process if its socket got a descriptor too high for `select`.
+    """
 
 
 class Nftables:

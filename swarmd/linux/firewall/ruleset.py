@@ -1,4 +1,4 @@
-"""Tables of nftables as values, and the transaction that leads from one to another.
+"""Represents nftables tables as values, and computes the transaction from one table to another.
 
 A transaction is atomic for the kernel, but not for a packet that is on its way through the hooks.  If a
 table is deleted and added again, that packet can miss both the old chain and the new one, or find the

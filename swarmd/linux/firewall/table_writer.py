@@ -1,6 +1,7 @@
 """Writes only the differences of nftables tables, so that no packet is lost.
 
-`linux.firewall.ruleset` computes them.
+`linux.firewall.ruleset` computes the differences.  If the kernel refuses a change, the writer reads
+the tables from the kernel and tries again.  It replaces a table only as a last resort.
 """
 
 import logging

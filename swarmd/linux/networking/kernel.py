@@ -1,8 +1,9 @@
-"""The production Kernel port: netlink, libnftables, and `ip`, `bridge` and `iptables`.
+"""Implements the `Kernel` interface with netlink, libnftables, `ip`, `bridge` and `iptables`.
 
-A child process costs about 20 ms, so netlink is used to read links, routes and entries, and to
-write what a task's start or end changes.  Everything else runs in child processes.  Only a few run
-at once, each has a timeout, and each is killed when the call that waits for it is cancelled.
+A child process costs about 20 ms, so netlink is used to read links, routes, and neighbour and
+forwarding entries, and to write what a task's start or end changes.  Everything else runs in child
+processes.  Only a few run at once, each has a timeout, and each is killed when the call that waits
+for it is cancelled.
 """
 
 import asyncio

@@ -1,4 +1,8 @@
-"""Sockets of the host that reach addresses in overlay networks (`ingress.overlay_routes`)."""
+"""Opens sockets with which the host itself can reach addresses in overlay networks.
+
+The socket gets a firewall mark, by which `ingress.overlay_routes` routes its packets into the
+overlays.
+"""
 
 import contextlib
 import socket

@@ -1,7 +1,9 @@
-"""Runs the `ip` and `bridge` lines of a task's start or end by rtnetlink(7), without a process.
+"""Executes common `ip` and `bridge` commands directly, by rtnetlink(7).
 
-These write neighbour entries, forwarding entries, routes to tasks and hairpin mode.  A batch with
-any other line is left to the programs.
+When a task starts or ends, swarmd writes neighbour entries, forwarding entries, routes to tasks and
+hairpin mode.  Callers give these as lines for `ip -batch` or `bridge -batch`.  This module encodes
+the lines itself, which saves a child process.  A batch with any other line is left to those
+programs.
 """
 
 import re

@@ -1,4 +1,4 @@
-"""Pools, and the files of volumes.
+"""Manages the files of volumes, and the pool: the btrfs file system for mirrored volumes.
 
 The invariant is that a volume's content cannot lead the daemon to the host's other files.
 Containers can rearrange a volume while the daemon works in it as root.  So `trees` and `staging`

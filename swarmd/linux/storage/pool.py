@@ -1,4 +1,10 @@
-"""Implements the Pool port with the `btrfs` command."""
+"""Implements the `Pool` interface with the `btrfs` command.
+
+A *pool* is the btrfs file system in which a node keeps mirrored volumes.  It lies on a device, in a
+file, or on the engine's own btrfs disk.  A *tree* is the subvolume with all volumes of one replica.
+The engine reaches such a volume through a symbolic link.  A snapshot or clone is built under a
+*partial* name, and renamed once it is complete.
+"""
 
 import asyncio
 import contextlib

@@ -1,4 +1,7 @@
-"""Makes, enlarges and removes the pool of this host's engine.  `/etc/fstab` mounts it at each boot.
+"""Creates, enlarges and removes this host's pool.
+
+A *pool* is the btrfs file system in which a node keeps mirrored volumes.  It lies on a device, or
+in a file that is mounted through a loop device.  A line in `/etc/fstab` mounts it at each boot.
 
 Every function needs root, and raises SwarmError or OSError.
 """
@@ -282,7 +285,7 @@ def list_orphans(engine_root: Path) -> list[Path]:
 
 
 def list_snapshot_slots(engine_root: Path) -> list[str]:
-    """Return the slots of which the pool has snapshots."""
+    """Return the names of the replicas, such as `db.1`, of which the pool has snapshots."""
     return sorted({path.parent.name for path in (engine_root / POOL_NAME / SNAPSHOTS).glob("*/*")})
 
 

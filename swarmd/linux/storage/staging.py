@@ -1,7 +1,9 @@
 """Replaces the content of a host's folder or file by a copy that was staged beside it.
 
-Other users may own the folders on the way.  So each part of a path is opened from the one before,
-and no link is followed.  A folder keeps its inode, because shells and containers may have it open.
+The copy is first written to a private directory, the *staging area*, and its entries are then
+renamed into place.  The folder itself keeps its inode, because shells and containers may have it
+open.  Other users may own the parent folders.  So each component of a path is opened relative to
+its parent, and no symbolic link is followed.
 """
 # ruff: noqa: PTH104, PTH208 - a `Path` for each entry of a large folder would add to the downtime
 
@@ -58,8 +60,8 @@ def _check_private(area: Path, displayed_path: Path) -> None:
 
 def create(root: str, name: str) -> None:
     """See `VolumeFiles.create_staged`."""
-    for mount_point in list_mounts(Path(root)):
-        raise ProgramError(f"{mount_point} is a mount inside {root}: unmount it first")
+    if mount_points := list_mounts(Path(root)):
+        raise ProgramError(f"{mount_points[0]} is a mount inside {root}: unmount it first")
     area = _locate_area(Path(root))
     with _pin(area.parent) as parent:
         (parent / area.name).mkdir(_PRIVATE, exist_ok=True)
@@ -113,7 +115,7 @@ def install(root: str, name: str, path: str, suffix: str, file_name: str) -> str
             _replace_file(target, Path(staged, file_name), old_parent / old_content.name)
         else:
             _replace_entries(target, Path(staged), old_content, area)
-        # The last part of a pinned path is its descriptor.
+        # `old_parent` is /proc/self/fd/N, so its name is an open descriptor.
         sync_file_system(int(old_parent.name), path)
         return str(old_content) if os.path.lexists(old_parent / old_content.name) else ""
 
@@ -155,7 +157,7 @@ def _list_renames(names: Iterable[str], source: Path, target: Path) -> list[tupl
 
 
 def _rename_all(renames: Sequence[tuple[Path | str, Path | str]]) -> None:
-    """Rename all or none, because a database would take a folder that is left empty for a new one."""
+    """Rename all entries or none, because a database would initialize an emptied folder anew."""
     with contextlib.ExitStack() as undo:
         for old, new in renames:
             os.rename(old, new)

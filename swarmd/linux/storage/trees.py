@@ -1,4 +1,9 @@
-"""The Tree port.  It opens each part of a path from the one before, so no link leads outside."""
+"""Implements the `Tree` interface on the host's file system.
+
+A `Tree` reads and edits the files of one volume.  Each component of a path is opened relative to
+its parent directory, so that no symbolic link leads out of the volume.  New files are first
+*staged*: they are written to a directory beside the volume, and then renamed into place.
+"""
 
 import contextlib
 import ctypes
@@ -48,7 +53,11 @@ class _HostTree:
 
     @contextlib.contextmanager
     def _pin(self, path: str) -> Iterator[Path]:
-        """Yield a path that leads to the entry now at `path`, even if that is a link or is replaced."""
+        """Open `path` without following symbolic links, and yield its `/proc/self/fd/N` path.
+
+        The yielded path keeps referring to the same entry, even if a container replaces `path`
+        meanwhile.
+        """
         descriptor = os.open(self._root, os.O_PATH | os.O_NOFOLLOW)
         try:
             for part in _split(path):
@@ -61,7 +70,10 @@ class _HostTree:
 
     @contextlib.contextmanager
     def locate(self, path: str) -> Iterator[Path]:
-        """Yield a path in the pinned parent, for calls that do not follow a link in the last part."""
+        """Open the parent directory of `path` safely, and yield `/proc/self/fd/N/NAME`.
+
+        Use the result only in calls that do not follow a link at `NAME`, such as `rename`.
+        """
         *parents, name = _split(path)
         with self._pin("/".join([*parents, "."])) as parent:
             yield parent / name
@@ -76,7 +88,9 @@ class _HostTree:
                 kind = EntryKind.DIRECTORY
                 size = sum(1 for _ in pinned.iterdir())
             elif stat.S_ISLNK(info.st_mode):
-                target = os.readlink(b"", dir_fd=int(pinned.name))
+                link_descriptor = int(pinned.name)  # `pinned` is /proc/self/fd/DESCRIPTOR
+                # With an empty path, readlink reads the link that the descriptor itself refers to.
+                target = os.readlink(b"", dir_fd=link_descriptor)
                 kind = EntryKind.LINK
                 content = target.decode(errors="replace")
             elif stat.S_ISREG(info.st_mode):
@@ -106,9 +120,12 @@ class _HostTree:
             return file.read(max_bytes)
 
     def is_new(self) -> bool:
-        return not (any(self._root.parent.glob("swarmd-*")) or self.list_names())
+        """Return whether the volume is empty, and swarmd has never filled it."""
+        has_marker = any(self._root.parent.glob("swarmd-*"))  # such as the staging directory
+        return not has_marker and not self.list_names()
 
     def get_arrival_time(self) -> Timestamp:
+        """Return when the volume was created or imported on this node, or a later time."""
         return self._root.parent.stat().st_mtime_ns
 
     def _make_staging_path(self) -> Path:
