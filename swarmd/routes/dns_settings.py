@@ -79,7 +79,7 @@ def list_provider_names(domains: Mapping[str, str]) -> list[str]:
 
 
 def find_refusals(labels: Mapping[str, str]) -> dict[str, str]:
-    """Map each domain whose provider is never called to the reason.
+    """For each domain whose provider swarmd refuses to use, return the reason.
 
     Raises InvalidArgumentError.
     """
@@ -119,10 +119,15 @@ def _read_accounts(
     return accounts
 
 
+def _is_within_domain(name: str, domain: str) -> bool:
+    """Return whether `name` is `domain` itself or one of its subdomains."""
+    return name == domain or name.endswith(f".{domain}")
+
+
 def _check_variables(variables: Mapping[str, str], domains: Sequence[str], secret: str) -> None:
     """Refuse variables that would pass a provider's login and fail later."""
     shortest = min(domains, key=len)
-    has_several_zones = any(not f".{domain}".endswith(f".{shortest}") for domain in domains)
+    has_several_zones = not all(_is_within_domain(domain, shortest) for domain in domains)
     for variable, text in variables.items():
         if variable in _KEY_VARIABLES and not text.startswith("base64::"):
             raise InvalidArgumentError(
