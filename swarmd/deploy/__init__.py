@@ -6,6 +6,9 @@ writes in a dry run.  Images and files then go to the nodes without touching a t
 commits all specs in one write.  The objects are written one by one only if the daemon cannot commit
 a whole deployment, or if the deployment is too large.
 
+A *project* is a stack that `swarmd up` deploys with Docker Compose's semantics.  A *revision* is one
+entry in a stack's history.  A *take-over* replaces containers that Docker Compose has started.
+
     files     loads the Compose files, with the .env and env_files beside them
     steps     makes a stack's specs, and sends the writes that `compose` has planned
     remove    removes objects of a stack
@@ -46,6 +49,6 @@ a whole deployment, or if the deployment is too large.
     long_calls      repeats a pull or a folder query after an outage
     tar_streams     reads a folder or an archive as a stream
 
-The command line and the console call it.  It prints nothing, and blocks while it waits.  The caller
-gives it the variables, the folder, the readers of files and the registry logins.
+The command line and the console call this package.  It prints nothing, and blocks while it waits.
+The caller supplies the variables, the folder, the readers of files and the registry logins.
 """

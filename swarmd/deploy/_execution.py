@@ -1,4 +1,8 @@
-"""Carries out the steps of a project's plan, or has the leader rehearse its writes."""
+"""Carries out the steps of a project's plan, or has the leader check its writes in a dry run.
+
+In a *take-over*, the deployment replaces containers of Docker Compose and keeps their data.  A
+`Switch` then wraps the commit of the writes.
+"""
 
 import contextlib
 import functools
@@ -50,8 +54,10 @@ class Execution:
     #: The plan as the user may have seen and accepted it.
     accepted: Plan
     messages: Messages
+    #: The parameters of the deployment header, such as "atomic"; see `terms_of`.
     terms: Sequence[str] = ()
     is_build_quiet: bool = False
+    #: Copies the built images to further nodes once their tasks have started.
     copies: PendingCopies | None = None
     #: A function that blocks until the deployment has succeeded.
     wait: Callable[[Deployment], None] | None = None
@@ -132,7 +138,7 @@ class Execution:
     def plan_again(
         self, adapt: Callable[[compose.StackSpecs], compose.StackSpecs]
     ) -> list[steps.Change]:
-        """Replace the plan now that the images are there, and return the steps that remain."""
+        """Plan again once the images are built and pulled, and return the steps that remain."""
         accepted = self.accepted
         new_plan = accepted.plan_again(
             self._loaded, self._fetch_declared_volumes(), self._recording_messages
@@ -140,7 +146,8 @@ class Execution:
         self.plan = replace(new_plan, specs=adapt(new_plan.specs))
         options = make_options(self.plan)
         dry_run = functools.cache(lambda: simulate(self.client, new_plan, options))
-        if new_plan.data.kept != accepted.data.kept:
+        has_other_volumes = new_plan.data.kept != accepted.data.kept
+        if has_other_volumes:
             dry_run()  # the leader may refuse the new volumes
             for line in describe_departures(
                 self._loaded, new_plan.data.stack, new_plan.specs.services, accepted.specs.services
@@ -179,7 +186,7 @@ class Execution:
         return Switch(self.client, self.plan.take_over, self.messages)
 
     def commit(self, step: steps.CommitWrites, switch: "Switch | None") -> Deployment:
-        """Make the writes as one revision, after the hand-over of a take-over."""
+        """Make the writes as one revision.  In a take-over, `switch` hands the data over first."""
         plan = self.plan
         options = make_options(self.plan)
         commit = Commit(
@@ -196,7 +203,8 @@ class Execution:
                 warnings=[*self.accepted.list_kept_warnings(), *self.warnings],
             )
         writes = step.writes
-        if switch and switch.is_led:  # the leader sets the homes when the data is there
+        if switch and switch.is_led:
+            # The leader runs this take-over, and itself pins each replica to the node with its data.
             writes = tuple(write for write in writes if not isinstance(write, steps.SetHome))
 
         def write_all(client: Client, messages: Messages) -> list[str]:
@@ -271,5 +279,5 @@ def _write(
 
 
 def start_server(client: Client, service_id: str) -> None:
-    """Start a service that has stopped, if it is a server."""
+    """Start a stopped service, but only if it is a long-running server and not a one-shot task."""
     client.post(path("swarmd", "services", service_id, "start"), None, {"if-server": "1"})

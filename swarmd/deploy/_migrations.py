@@ -1,4 +1,7 @@
-"""Lets a running migration finish before a deployment replaces it."""
+"""Lets a running migration finish before a deployment replaces it.
+
+A *migration* is a service whose successful completion another service waits for.
+"""
 
 from collections.abc import Callable, Collection
 from functools import partial

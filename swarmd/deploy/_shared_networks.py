@@ -1,4 +1,7 @@
-"""Extends the bridges that a project shares with others, before Compose's containers stop."""
+"""Creates overlay networks that extend the bridge networks which a project shares with others.
+
+This happens at the start of a take-over, before the project's containers of Docker Compose stop.
+"""
 
 from functools import partial
 

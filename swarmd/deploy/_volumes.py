@@ -1,7 +1,11 @@
 """Prepares a project's volumes: sends the files of mounted folders, and adopts anonymous volumes.
 
-Sending only adds a version to a folder's store.  The volume changes when a task with that version
-starts, so a deployment that is refused or interrupted changes no file.
+A mounted folder of the project becomes a volume.  A second volume, the folder's *store*, holds the
+uploaded versions of its files.  Sending only adds a version to the store.  The mounted volume
+changes when a task with that version starts, so a deployment that is refused or interrupted changes
+no file.
+
+To *adopt* an anonymous volume is to give it a name, so that later tasks can mount its data.
 """
 
 import functools
@@ -47,7 +51,7 @@ class FolderUploader:
     def upload(self, step: SendFolder, messages: Messages) -> None:
         """Upload a folder's files.
 
-        All folders of a slot go to the node that received the first one.
+        All folders of one replica (`step.slot`) go to the node that received its first folder.
         """
         item = self._plans_by_volume[step.volume]
         target = Target(
@@ -121,7 +125,7 @@ def update_stores(client: Client, step: UpdateStores) -> list[str]:
 
 
 def adopt_volume(client: Client, step: AdoptVolume, messages: Messages) -> None:
-    """Give an anonymous volume a name.  Its task keeps writing to it until the task is replaced."""
+    """Give an anonymous volume a name.  The task keeps writing to the volume until it is replaced."""
     body = {"Volume": step.volume, "Name": step.name, "IsSetAside": step.is_set_aside}
     response = client.post(path("swarmd", "tasks", step.task_id, "volumes"), body)
     given_name = cast("api.Volume", response)["Name"]

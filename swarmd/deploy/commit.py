@@ -39,17 +39,24 @@ class Commit:
     warnings: Sequence[str] = ()
     #: Removes private values from a warning before the warning is stored.
     mask: Callable[[str], str] = str
-    #: The state that the plan assumes; see `DeployedProject.premises`.  It is None if the writes
-    #: depend only on what they read themselves.
+    #: The state of the stack that the plan assumes; see `DeployedProject.premises`.  It is None if
+    #: the writes depend only on what they read themselves.
     premises: Mapping[str, str] | None = None
 
     def send(self, write: Write, messages: Messages) -> Deployment:
-        """Make the writes as one, if the leader can do that.  Raises SwarmError."""
+        """Make the writes, all at once if the commit has `premises`, and otherwise one by one.
+
+        Raises SwarmError.
+        """
         send_all = self.send_in_parts if self.premises is None else self.send_whole
         return send_all(write, messages)
 
     def send_whole(self, write: Write, messages: Messages) -> Deployment:
-        """Dry-run the writes, and have the leader carry them out as one.  Raises SwarmError."""
+        """Collect the writes in a dry run, and have the leader commit them all at once.
+
+        Fall back to `send_in_parts` if the request is too large, or if the daemon is too old for
+        it.  Raises SwarmError.
+        """
         attempt = 1
         while True:
             planned = PlannedClient(self.host)

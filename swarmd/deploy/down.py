@@ -1,4 +1,9 @@
-"""Decides what `swarmd down` keeps, and removes a project's volumes once its services are gone."""
+"""Decides what `swarmd down` keeps, and removes a project's volumes once its services are gone.
+
+A *data directory* is the volume that stands for a writable folder of the project, such as `./data`.
+A *slot* is one replica of a service, and its *home* is the node that has its volumes.  An *orphan*
+is a deployed service that the Compose files do not define.
+"""
 
 import re
 from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
@@ -59,7 +64,7 @@ def describe_stale_folders(
     """Return lines that list the folders and anonymous volumes whose data is out of date.
 
     The copies that Docker Compose would use lack what the deployed services have written.  Each
-    line has the command that exports the current data.
+    line has the command that exports the current data.  The services in `staying` are skipped.
     """
     shown_paths = {}
     if loaded:
@@ -93,7 +98,7 @@ def describe_stale_folders(
 def external_objects(loaded: compose.Loaded | None) -> set[tuple[str, str]]:
     """Return the kind and name of each external object in the files.
 
-    Such an object may carry the stack's label all the same.
+    The stack's label does not tell them apart, because an external object may carry it too.
     """
     if loaded is None:
         return set()
@@ -116,9 +121,9 @@ def own_volumes(
 ) -> Callable[[str], bool]:
     """Return a predicate that tells whether a volume belongs to the project.
 
-    External volumes never do.  If the files are the project's own (`are_its_files`), it owns the
-    volumes that they declare, and the anonymous volumes of the services in the files and in
-    `swarm`.
+    External volumes never do.  If `loaded` holds the project's own files (`are_its_files`), the
+    project owns the volumes that the files declare, and the anonymous volumes of the services in
+    the files and in `swarm`.
 
     If only the project's name was given, it owns all volumes that its services mount.  The files
     may then be those of another project, so they count only for names that begin with the stack's
@@ -156,7 +161,10 @@ def own_volumes(
 
 
 def _list_declared(stack: str, loaded: compose.Loaded) -> Iterator[str]:
-    """Yield the names of the files' volumes, with a template for those that each slot has."""
+    """Yield the names of the volumes that the files declare.
+
+    For a volume that each replica has separately, also yield the template `NAME-{{.Task.Slot}}`.
+    """
     mounts = (
         mount
         for service in loaded.model["services"].values()
@@ -181,7 +189,12 @@ def _match_source(source: str) -> str:
 
 
 def _match_anonymous(stack: str, service: str) -> str:
-    """Return a pattern for a service's anonymous volumes.  An unusual path ends in a digest."""
+    """Return a regular expression that matches the names of a service's anonymous volumes.
+
+    Such a name has the service's name, then the mount path with dots for slashes, and optionally
+    `..` and a slot number.  A path with unusual characters has another form, which ends in a
+    digest.
+    """
     prefix = re.escape(f"{stack}_{UNNAMED}{service}")
     return rf"{prefix}((\.[\w-]+)+|-.*\.\.[0-9a-f]{{8}})(\.\.[0-9]{{1,7}})?"
 
@@ -221,7 +234,7 @@ class Scope:
 
     @property
     def is_untouched(self) -> bool:
-        """Whether the stack runs, and has no service of this project."""
+        """Whether `down` removes no service, because all deployed services are to stay."""
         return bool(self.staying) and not self.leaving
 
     def describe_staying(self) -> Iterator[str]:
@@ -261,8 +274,10 @@ class Scope:
     def split_volumes(self, swarm: Swarm) -> tuple[list[api.Volume], list[api.Volume]]:
         """Return the project's volumes on all nodes, and the other volumes of its stack."""
         specs = {name: spec for name, spec in self.leaving.items() if name not in self.foreign}
-        leaving = replace(swarm, services=specs)
-        is_own = own_volumes(self.stack, leaving, self.loaded, are_its_files=self.are_its_files)
+        swarm_of_leaving = replace(swarm, services=specs)
+        is_own = own_volumes(
+            self.stack, swarm_of_leaving, self.loaded, are_its_files=self.are_its_files
+        )
         is_of_stack = own_volumes(self.stack, swarm, self.loaded, are_its_files=False)
         external = external_objects(self.loaded)
         project_volumes = []
@@ -277,7 +292,10 @@ class Scope:
         return project_volumes, spared_volumes
 
     def find_doubt(self, volumes: Sequence[api.Volume]) -> Doubt | None:
-        """Say why some of these volumes may be another project's, if another folder has used them."""
+        """Return a `Doubt` if another project folder has deployed a service with these volumes.
+
+        The volumes may then belong to another project of the same name.
+        """
         rival_folders = {self.folders[name] for name in self.foreign if name in self.folders}
         doubts = []
         for name, folder in sorted(self.folders.items()):
@@ -337,7 +355,10 @@ class Scope:
         return [name for name in names if name in declared or ("secret", name) in used]
 
     def list_kept_homes(self, spared: Sequence[api.Volume]) -> set[str]:
-        """Return the services that keep their homes, because a service or its data stays there."""
+        """Return the services whose home labels must stay.
+
+        A home stays if a service that uses it stays, or mounts one of the `spared` volumes.
+        """
         specs = [
             spec
             for name, spec in {**self.leaving, **self.staying}.items()
@@ -394,7 +415,7 @@ def _list_orphans(stack: str, loaded: compose.Loaded, services: Iterable[str]) -
 
 
 def _list_references(specs: Iterable[api.ServiceSpec]) -> set[tuple[str, str]]:
-    """Return the kind and the name or id of each secret, config and network that these use."""
+    """Return the kind and the name or id of each secret, config and network that the specs use."""
     references: set[tuple[str, str]] = set()
     for spec in specs:
         template = spec["TaskTemplate"]
@@ -437,7 +458,10 @@ def skip_foreign_volumes(
 def check_may_remove(
     client: Client, stack: str, swarm: Swarm, volumes: Sequence[api.Volume]
 ) -> None:
-    """Raises NotPermittedError if the caller could remove the stack, but not its volumes or homes."""
+    """Raise NotPermittedError if the caller's rights do not suffice for `down --volumes`.
+
+    Only an administrator may remove volumes, or the node labels that mark homes.
+    """
     data_directories = [
         volume for volume in volumes if volume["Name"].startswith(f"{stack}_{DATA_DIRECTORY}")
     ]
@@ -521,8 +545,9 @@ def forget_homes(
 ) -> None:
     """Remove the node labels that mark the project's homes and the old copies of `removed` volumes.
 
-    `kept` has the ids of the nodes that keep a volume, whose labels all stay.  `names` has the full
-    names of the services in the files.  The services in `kept_homes` keep their homes.
+    `kept` has the ids of the nodes that keep a volume; these nodes keep all their labels.
+    `names` has the full names of the services in the files.  The services in `kept_homes` keep
+    their homes.
     """
     services = {*swarm.services, *names}.difference(kept_homes)
     places = swarm.places

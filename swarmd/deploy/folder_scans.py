@@ -1,4 +1,8 @@
-"""Lists a mounted folder of the client with its files' digests, and packs a version for its store."""
+"""Lists a mounted folder of the client with its files' digests, and packs its files for upload.
+
+One uploaded state of the files is a *version*.  It goes into the folder's *store*, a volume from
+which the node updates the volume that tasks mount.
+"""
 
 import contextlib
 import hashlib

@@ -1,4 +1,8 @@
-"""Keeps a deployment from undoing what the leader has learned by following a tag."""
+"""Keeps a deployment from reverting an image that the leader has updated automatically.
+
+A service may *follow* its image's tag: the leader then deploys each new digest of that tag, and
+remembers the digests that it had to roll back.
+"""
 
 from typing import cast
 
@@ -14,9 +18,9 @@ def keep_followed_image(
 ) -> tuple[api.ServiceSpec, str] | None:
     """Keep the service's current image if deploying the spec's image would be a step back.
 
-    That is so if the spec's image was rolled back, or if it is a tag without a digest, under which
-    nodes may have an old image.  Return the spec with the current image and a warning, or None if
-    the spec's own image is fine.
+    It would be a step back if the spec's image was rolled back before, or if the image is a tag
+    without a digest, because nodes may have an old image under that tag.  Return the spec with the
+    current image and a warning, or None if the spec's own image is fine.
     """
     template = spec["TaskTemplate"]
     name = spec["Name"]
@@ -37,9 +41,8 @@ def keep_followed_image(
         reason = f"the registry gave no digest for {image}"
     else:
         return None
-    deployed_template = cast("api.Service", client.get(path("services", service_id)))["Spec"][
-        "TaskTemplate"
-    ]
+    deployed_service = cast("api.Service", client.get(path("services", service_id)))
+    deployed_template = deployed_service["Spec"]["TaskTemplate"]
     new_template = template.copy()
     new_template["ContainerSpec"] = {
         **template["ContainerSpec"],

@@ -1,7 +1,7 @@
-"""Deploys the commit that the follower has fetched.
+"""Deploys a commit of a Git branch that the swarm follows, after `follower` has fetched it.
 
-A fault of the commit is returned as a refusal.  A transient error is raised, so that the leader
-tries again.
+If the commit itself is at fault, the reason is returned as a refusal.  A transient error is raised,
+so that the leader tries again.
 """
 
 import hashlib

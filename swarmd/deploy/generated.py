@@ -1,4 +1,8 @@
-"""Keeps generated secrets and the data that depends on them together, in deployments and removals."""
+"""Keeps generated secrets and the data that depends on them together, in deployments and removals.
+
+swarmd generates such a secret, for example a database's password, when it is first deployed.  The
+data is then set up with that value, so the secret must last as long as the data does.
+"""
 
 from collections.abc import Callable, Container, Sequence
 from typing import cast

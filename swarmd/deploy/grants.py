@@ -1,4 +1,7 @@
-"""Tells a limited caller of all the grants that a deployment lacks, as one command."""
+"""Tells a caller with limited rights all the grants (permissions) that a deployment lacks.
+
+The error has one command that adds all of them.
+"""
 
 import contextlib
 from collections.abc import Callable, Iterator, Mapping

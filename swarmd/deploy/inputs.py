@@ -1,7 +1,7 @@
-"""Decides which inputs of a project a revision stores besides its Compose files.
+"""Decides what a revision (an entry of a stack's history) stores besides the Compose files.
 
-The inputs are the project's variables, its env files, and the names and modes of its mounted files.
-With them, `deploy.stored` can plan the project again without access to its folder.
+These *inputs* are the project's variables, its env files, and the names and modes of its mounted
+files.  With them, `deploy.stored` can plan the project again without access to its folder.
 
 As little as possible is stored, because variables often hold passwords.  A revision never stores a
 secret's data, an unused variable, or a variable that only a secret or a build uses.

@@ -1,4 +1,4 @@
-"""The one sequence by which a project is deployed, whoever asks.
+"""Plans and deploys a Compose project.  Every caller deploys projects by this sequence.
 
 `plan_project` gives the planner the facts about the swarm.  `ProjectPlan.apply` has the leader
 check the plan in a dry run, and carries out its steps until the images are on their nodes.  It then
@@ -47,7 +47,7 @@ class ProjectPlan(planner.Plan):
     """A plan, and the client that carries it out."""
 
     client: Client
-    #: see `with_specs`
+    #: A function that rewrites the specs each time they are planned; see `with_specs`.
     adapt: Callable[[compose.StackSpecs], compose.StackSpecs] = lambda specs: specs
 
     def with_specs(self, adapt: Callable[[compose.StackSpecs], compose.StackSpecs]) -> Self:
@@ -66,7 +66,7 @@ class ProjectPlan(planner.Plan):
         return make_options(self)
 
     def preview(self, warn: Callable[[str], None]) -> PlannedClient:
-        """Make a dry run, and return the client that has its outcome."""
+        """Make a dry run, and return the `PlannedClient` from which its outcome can be read."""
         check_builds(self.project, self.data)
         planned = simulate(self.client, self, self.options, SILENT._replace(warn=warn))
         if self.volumes:
@@ -78,8 +78,9 @@ class ProjectPlan(planner.Plan):
     ) -> list[str]:
         """Dry-run the specs and raise any refusal, so that no deployment stops half way.
 
-        Return the leader's warnings that the specs would end a protection, or would run an earlier
-        image on newer data.  For the latter, only the images of services with data are looked up.
+        Return the leader's warnings that the specs would turn off a protection, such as backups, or
+        would run an earlier image on newer data.  The second warning needs the images' digests, so
+        they are looked up, but only for the services that may write data.
         """
         lookups = {
             name: image
@@ -102,8 +103,10 @@ class ProjectPlan(planner.Plan):
     ) -> Deployment:
         """Carry the plan out.  Raises SwarmError; see `repeat_while_outdated`.
 
-        `on_accepted` runs before the first change, if the leader has no objection.  `wait` returns
-        when the deployment has succeeded.
+        `terms` are the parameters of the deployment header, such as "atomic"; see `terms_of`.
+        `on_accepted` runs after the leader has accepted the dry run, and before the first change.
+        `wait` must block until the deployment has succeeded.  `is_rehearsed` says that the caller
+        has already made the dry run.
         """
         if not is_rehearsed or self.take_over:  # a take-over may have waited for the user's answer
             self.rehearse(self.specs)
@@ -126,7 +129,11 @@ class ProjectPlan(planner.Plan):
         return execution.sent
 
     def check_payloads_unchanged(self) -> None:
-        """For `run`: refuse to give deployed services this machine's secrets, configs or uploads."""
+        """Refuse a `swarmd run` that would change a secret or config of a deployed service.
+
+        The files on this machine may differ from the deployed ones, and new data would restart that
+        service.  Raises PreconditionError.
+        """
         payload_names = (*self.specs.secrets.specs, *self.specs.configs.specs)
         service_by_payload = {
             reference[f"{kind}Name"]: name
@@ -148,7 +155,10 @@ class ProjectPlan(planner.Plan):
 
 
 def start_servers(client: Client, plan: TaskPlan) -> None:
-    """Start the stopped servers.  Call it after the updates, so that no old version starts."""
+    """Start the services whose long-running tasks have stopped.
+
+    Call this after the services are updated, so that no task starts with an old spec.
+    """
     for service_id in plan.list_started():
         start_server(client, service_id)
 
@@ -164,7 +174,10 @@ def plan_project(
 
 
 def plan_pull(client: Client, project: Project, request: Request) -> ImagePlanner:
-    """Find the images and their nodes.  A problem that only prevents a start does not stop a pull."""
+    """Return a planner that knows the project's images, and the nodes that need them.
+
+    A problem that only prevents a service from starting does not prevent the pull.
+    """
     return planner.plan_pull(ClientFacts(client, request.logins), project, request)
 
 

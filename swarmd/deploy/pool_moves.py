@@ -1,4 +1,8 @@
-"""Waits while the volumes of a newly mirrored service move into the pool, which stops it once."""
+"""Waits while the volumes of a newly mirrored service move into their node's pool.
+
+The *pool* is the btrfs file system in which a node keeps mirrored volumes.  The move stops the
+service once.
+"""
 
 import functools
 from collections.abc import Collection, Mapping
@@ -12,11 +16,12 @@ from swarmd.errors import PreconditionError
 from swarmd.lib.printable import one_line
 from swarmd.model.storage.volumes import MIRROR
 
-#: How long to wait for a new mirror to report that it needs a move.  Its first round finds that out
-#: at once, so a round that takes longer is already copying.
+#: How long to wait for a new mirror to report that its volumes need a move.  The mirror's first
+#: synchronization detects that at once, so a synchronization that takes longer is already copying,
+#: and needs no move.
 _DECISION_TIMEOUT_S = 15.0
-#: How long to wait for a move to begin.  The leader begins it once the tasks have been ready for a
-#: minute.
+#: How long to wait for a move to begin.  The leader begins a move once the service's tasks have
+#: been ready for a minute.
 _BEGIN_TIMEOUT_S = 180.0
 _OUTAGE_ADVICE = "The move into the pool goes on without this command: see `swarmd volume ps`"
 

@@ -80,7 +80,7 @@ class Project:
     #: The repository or upload that all of the project's files must be in.  It is None for the
     #: user's own project, which may read any file.
     root: Path | None = None
-    #: see `ProjectInputs.edited`
+    #: The files and variables that were edited in the swarm, and not in `folder`.
     edited: Sequence[str] = ()
     #: The text of each other file that `load` has read, by its absolute path.
     read: dict[str, str] = field(default_factory=dict, repr=False, compare=False)
@@ -89,7 +89,10 @@ class Project:
 
     @property
     def pin(self) -> Pin | None:
-        """The swarms that its files pin it to.  Raises InvalidArgumentError."""
+        """The only swarms to which the files allow a deployment, or None if they allow any.
+
+        Raises InvalidArgumentError.
+        """
         return read_pin(self.texts, self.variables)
 
     def is_private(self, _path: str, /) -> bool:
@@ -97,7 +100,10 @@ class Project:
         return False
 
     def mask(self, message: str) -> str:
-        """Remove from a message what only the holder of the project's variables may read."""
+        """Return the message without the private values of the project's variables.
+
+        This class hides nothing.  A subclass overrides the method if it has such values.
+        """
         return message
 
     def read_text(self, path: str) -> str:
@@ -112,7 +118,7 @@ class Project:
         return read_payload(self.root, path, kind)
 
     def read_mount(self, path: str, covered: Collection[str], /) -> list[LocalFile] | None:
-        """See `local_files`."""
+        """Return the files of a bind mount, or None if `path` is missing; see `local_files`."""
         return local_files(self.folder, path, covered)
 
     def is_file(self, path: str) -> bool:
@@ -124,22 +130,22 @@ class Project:
 
         The copy has another name and place, so a link that leaves the folder and returns breaks too.
         """
-        pending = list(reversed(Path(path).relative_to(folder).parts))
+        remaining_parts = list(reversed(Path(path).relative_to(folder).parts))
         resolved_parts: list[str] = []
         link_count = 0
-        while pending:
-            name = pending.pop()
-            step = Path(folder, *resolved_parts, name)
+        while remaining_parts:
+            name = remaining_parts.pop()
+            current_path = Path(folder, *resolved_parts, name)
             if name == "..":
                 if not resolved_parts:
                     return True
                 resolved_parts.pop()
-            elif os.path.islink(step):  # noqa: PTH114 - as in `is_file`
-                target = step.readlink()
+            elif os.path.islink(current_path):  # noqa: PTH114 - as in `is_file`
+                target = current_path.readlink()
                 link_count += 1
                 if target.is_absolute() or link_count > _MAX_LINKS:
                     return True
-                pending += reversed(target.parts)
+                remaining_parts += reversed(target.parts)
             else:
                 resolved_parts.append(name)
         return False
@@ -153,9 +159,10 @@ class Project:
     def read_folder_mode(self, path: str, /) -> int | None:
         """Return the mode that the upload of a folder gets.
 
-        Return None if the folder has no mode of its own, as in a commit.  An upload belongs to root
-        and is read-only.  Therefore only a folder that root owns may lock other users out, and the
-        write bits in which the usual umasks differ are dropped.
+        Return None if the folder comes from a Git commit or an upload, or cannot be examined.
+
+        An uploaded folder belongs to root and is read-only.  Therefore only a folder that root owns
+        may lock other users out, and the write bits in which the usual umasks differ are dropped.
         """
         if self.root is None:
             with contextlib.suppress(OSError):
@@ -168,7 +175,8 @@ class Project:
     def stat_file(self, path: str, /) -> LocalFile | None:
         """Return a file's owner and mode, without its data.
 
-        Return None if the file is missing, or has no owner and mode of its own, as in a commit.
+        Return None if the file is missing, or has no owner and mode of its own, as in a Git
+        commit.
         """
         if self.root is None:
             with contextlib.suppress(OSError):
@@ -256,7 +264,8 @@ def find(
 ) -> Project:
     """Find the project that the options select, by default that of the current directory.
 
-    `own` is the client's environment.  Without `needs_files`, a name is enough.
+    `own` has the client's environment variables.  If `needs_files` is False, a project's name
+    without any Compose file is accepted.
     Raises InvalidArgumentError, and OSError for a file that cannot be read.
     """
     warnings: list[str] = []
@@ -290,7 +299,10 @@ def find(
 
 
 def may_be_pinned(environ: Mapping[str, str]) -> bool:
-    """Return whether the Compose files here mention a pin.  This works even if `find` would fail."""
+    """Return whether the current directory's Compose files may restrict it to certain swarms.
+
+    This only searches the files for `PIN_KEY`, so it works even if `find` would fail.
+    """
     with contextlib.suppress(OSError):
         files = _list_named_files(environ) or _find_compose_files(Path.cwd())
         return any(PIN_KEY.encode() in Path(file).read_bytes() for file in files)
@@ -357,7 +369,7 @@ def _validate_name(name: str) -> str:
 
 
 def _default_name(texts: Mapping[str, str], variables: Mapping[str, str], folder: Path) -> str:
-    """Return the last `name` of the files, or that of the folder."""
+    """Return the last top-level `name` in the files, or else the folder's name."""
     names = [
         str(interpolate(document.values["name"], Place(document, ("name",)), variables))
         for file, content in texts.items()
@@ -375,7 +387,9 @@ def local_files(
 ) -> list[LocalFile] | None:
     """Read the files of a bind mount for upload; None if its source does not exist.
 
-    This is the project's `mounts.Look`.  Raises InvalidArgumentError at the upload limits.
+    `folder` is the project's folder, and `mounted` is the mount's source.  `covered` has the
+    relative paths that other mounts hide, which are skipped.  This function serves as the project's
+    `mounts.Look`.  Raises InvalidArgumentError if the files exceed the upload limits.
     """
     root = Path(mounted)
     files = []

@@ -1,4 +1,9 @@
-"""Carries out the plan that protects a stack or a service.  Each step can be repeated after an interruption."""
+"""Carries out the plan of `swarmd protect`, which sets up backups and mirrors.
+
+Each step can be repeated after an interruption.  A *home* is the node that has a replica's volumes,
+and a `HomeStatus` describes those volumes.  Their *copies* are their mirror on another node and
+their backup.  A *pool* is the file system in which a node keeps mirrored volumes.
+"""
 
 import base64
 import hashlib
@@ -92,7 +97,7 @@ def apply_protection(
 
 
 def check_copies(stack: str, status: Status) -> None:
-    """Raises PreconditionError if the forecast doubts a copy because something has failed."""
+    """Raise PreconditionError if a failure puts the recovery of any of the data in doubt."""
     for home in status.homes:
         if home.failure:
             raise PreconditionError(
@@ -172,8 +177,9 @@ def _await_copies(
 def _run_operation(client: Client, home: HomeStatus, **request: object) -> Json:
     """Run an operation on a home, and return it once it has ended.
 
-    A schedule or an interrupted run may already have begun one of the same kind.  Wait for that one
-    first, and return it instead if it succeeds, unless it is a trial.
+    A schedule or an interrupted command may already have begun an operation of the same kind.  In
+    that case, wait for it first.  If it succeeds and is not a trial restore, return it instead of
+    starting another.
     """
     under_way = [
         operation
@@ -181,11 +187,11 @@ def _run_operation(client: Client, home: HomeStatus, **request: object) -> Json:
         if (operation["Slot"], operation["Action"]) == (home.slot, request["Action"])
         if operation["Phase"] not in ("queued", "done", "failed")
     ]
-    for ended in followed(client, under_way, lambda _: None):
-        if ended["Phase"] == "done" and ended["Action"] != "trial":
-            return ended
-    begun = cast("Json", client.post(OPERATIONS, {"Slot": home.slot, **request}))
-    return next(followed(client, [{**request, **begun}], lambda _: None))
+    for ended_operation in followed(client, under_way, lambda _: None):
+        if ended_operation["Phase"] == "done" and ended_operation["Action"] != "trial":
+            return ended_operation
+    new_operation = cast("Json", client.post(OPERATIONS, {"Slot": home.slot, **request}))
+    return next(followed(client, [{**request, **new_operation}], lambda _: None))
 
 
 def _check_succeeded(home: HomeStatus, operation: Json) -> None:
@@ -194,7 +200,10 @@ def _check_succeeded(home: HomeStatus, operation: Json) -> None:
 
 
 def try_copies(client: Client, stack: str, progress: _Progress) -> Iterator[tuple[str, Json]]:
-    """Start each copy in isolation, and yield its description with the finished operation."""
+    """Test each mirror and backup by starting its services on a clone of it, in isolation.
+
+    Yield a description of each copy, with the finished operation.
+    """
     homes = retry(lambda: fetch_status(client, stack)).homes
     without_copy = [home.title for home in homes if not (home.has_mirror or home.has_backup)]
     if without_copy or not homes:

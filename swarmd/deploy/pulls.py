@@ -1,4 +1,4 @@
-"""Brings a project's images to their nodes, before anything changes."""
+"""Pulls a project's images on the nodes that will run them, before any service changes."""
 
 import re
 from collections.abc import Collection, Sequence
@@ -78,6 +78,7 @@ class Puller:
                 continue
             nodes = self._images.inspect(name, image)
             answers = [node for node in nodes if "ImageID" in node]
+            # Have the nodes pull one after another, until one of them has the image.
             for node in nodes:
                 if not any("ImageID" in answer for answer in answers):
                     answers += self._query_nodes(name, image, PullPolicy.MISSING, node["Hostname"])
@@ -86,7 +87,8 @@ class Puller:
     def fetch_volumes(self, unknown: Collection[str], messages: Messages) -> dict[str, list[str]]:
         """Return the volume paths that the new images declare, by short service name.
 
-        If no node has an image yet, one node pulls it.
+        `unknown` has the services whose images the plan could not inspect.  If no node has an image
+        yet, one node pulls it.
         """
         paths = {}
         for name, tag in self._images.tags.items():
@@ -102,8 +104,8 @@ class Puller:
                 messages.progress(one_line(f"Pulling {tag} for {self._images.short_name(name)}"))
                 with report_progress(messages.progress, "still pulling"):
                     nodes = self._query_nodes(name, image, PullPolicy.MISSING, nodes[0]["Hostname"])
-            if holders := [node for node in nodes if "ImageID" in node]:
-                paths[self._images.short_name(name)] = holders[0].get("Volumes", [])
+            if nodes_with_image := [node for node in nodes if "ImageID" in node]:
+                paths[self._images.short_name(name)] = nodes_with_image[0].get("Volumes", [])
         return paths
 
     def pull(

@@ -1,4 +1,4 @@
-"""What the caller of a project's deployment asks for."""
+"""The options with which a caller deploys a project, such as the flags of `swarmd up`."""
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
@@ -38,6 +38,7 @@ class Request:
     logins: Logins | None = None
     #: True for `swarmd run`: the one named service stays as it is, and a copy of it runs a command.
     is_one_off: bool = False
+    #: Whether to replace the project's containers of Docker Compose, and keep their data.
     take_over: bool = False
     source: Source = Source.FILES
     #: What the swarm knows of the project, if the caller has already fetched that.

@@ -1,4 +1,8 @@
-"""The client's part in making a stack revision: it groups its requests and reports its files."""
+"""The client's part in making a revision, which is one entry in a stack's history.
+
+The client marks all requests of a deployment with one header, so that the leader groups their
+writes.  At the end, the client reports the Compose files, which the revision stores.
+"""
 
 import contextlib
 import os
@@ -32,15 +36,15 @@ class Deployment:
 
 
 def has_progress(client: Client, stack: str) -> bool:
-    """Return whether the swarm can judge a deployment.
+    """Return whether the swarm reports the progress and the outcome of a deployment.
 
-    Docker and earlier versions of swarmd cannot.
+    Docker and earlier versions of swarmd do not.
     """
     return fetch_progress(client, stack) is not None
 
 
 def fetch_progress(client: Client, stack: str) -> Json | None:
-    """Return the leader's verdict on the stack's services; None if the swarm cannot judge them."""
+    """Return the state of each of the stack's services, or None if the swarm does not report it."""
     try:
         return client.find(path("swarmd", "stacks", stack, "progress"))
     except ApiError as error:
@@ -50,7 +54,7 @@ def fetch_progress(client: Client, stack: str) -> Json | None:
 
 
 def has_safeguards(client: Client) -> bool:
-    """Return whether the swarm knows guarded deployments and pull policies."""
+    """Return whether the managers can roll back a failed `up`, and follow pull policies."""
     return bool((client.find("/swarmd/versions") or {}).get("FeatureLevel", 0) >= ROLLOUT_LEVEL)
 
 
@@ -86,7 +90,7 @@ class DeploymentClient(Client):
 
     @contextlib.contextmanager
     def reporting(self, stack: str, files: Sequence[Json]) -> Iterator[None]:
-        """Send the files after the block, with the block's error if it raises one."""
+        """After the block, report the Compose files to the leader, and the block's error if any."""
         try:
             yield
         except (SwarmError, KeyboardInterrupt) as error:
@@ -116,7 +120,10 @@ class DeploymentClient(Client):
 
 
 def terms_of(message: str, *, is_atomic: bool, timeout: int) -> list[str]:
-    """Return the parameters of the deployment header (docs/reference/api.md)."""
+    """Return the parameters of the deployment header (docs/reference/api.md).
+
+    An example is `["atomic", "timeout=5000000000ns"]`.  `timeout` is in nanoseconds.
+    """
     if len(message) > MESSAGE_CHARS:
         raise InvalidArgumentError(
             f"the message has more than {MESSAGE_CHARS} characters: shorten it"
@@ -138,7 +145,7 @@ def apply_plan(client: Client, stack: str, plan_id: str, messages: Messages) -> 
 
 
 def announce(stack: str, answer: object, messages: Messages) -> Deployment:
-    """Report the revision that one request has made."""
+    """Show the user the revision in the daemon's `answer`, and return it as a `Deployment`."""
     assert isinstance(answer, dict)
     revision: answers.Revision | None = answer["Revision"]
     if revision is None:

@@ -1,4 +1,8 @@
-"""What the swarm knows of a deployed project, and whether a deployment would replace its source."""
+"""What the swarm knows of a deployed project, and whether a deployment would replace its source.
+
+A project's *source* is where its deployments come from: a user's files, a Git branch that the swarm
+follows, or an app.
+"""
 
 import posixpath
 import re
@@ -18,7 +22,7 @@ _SCHEME_AND_LOGIN = re.compile(r"^(\w+://)?([^/@]*@)?")
 
 
 class DeployedProject(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
-    """`GET /swarmd/stacks/{id}/project`."""
+    """What the leader knows of a project: the answer to `GET /swarmd/stacks/{id}/project`."""
 
     is_compose: bool = False
     was_deployed: bool = False
@@ -29,14 +33,18 @@ class DeployedProject(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"
     #: The state that a plan starts from, which the client sends back with the plan.  It is None if
     #: the leader cannot commit a plan in one write.
     premises: Mapping[str, str] | None = None
+    #: The state of the project's take-over from Docker Compose, or of its hand-back, if there is
+    #: one.
     handover: Report | None = None
     protection: Protection = {}
+    #: The images of releases that were undone.
     undone_images: frozenset[str] = frozenset()
     #: The stored files.  They are present only on request, or if they were edited in the console.
     files: tuple[StackFile, ...] = ()
     #: For each service, the folder that deployed it, if the leader knows that.
     folders: Mapping[str, str] = {}
-    #: None if the leader is older than 0.6
+    #: Which nodes have the volumes of each replica, and their old copies.  It is None if the leader
+    #: is older than 0.6.
     places: Places | None = None
 
     @property
@@ -45,9 +53,10 @@ class DeployedProject(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"
         return self.files[0].inputs if self.files else None
 
     def select_foreign(self, orphans: Iterable[str], folder: str) -> set[str]:
-        """Of the services that a folder's files lack, return those that may be another project's.
+        """Return those `orphans` that `folder` has not deployed, which may be another project's.
 
-        All folders of one name share a stack, so a folder owns only what it has deployed itself.
+        `orphans` are the deployed services that the folder's files lack.  All project folders of
+        one name share a stack, so a folder owns only the services that it has deployed itself.
         """
         return {name for name in orphans if self.folders.get(name) != folder}
 
@@ -64,7 +73,7 @@ class DeployedProject(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"
         """
         if self.source is Source.BRANCH and self.branch and branch:
             if source is Source.BRANCH and not self.was_deployed:
-                return False  # it corrects a mistyped address
+                return False  # nothing is deployed yet, so the user is correcting the address
             return _identify(self.branch) != _identify(branch)
         return self.source not in (Source.FILES, source)
 

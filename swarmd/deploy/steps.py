@@ -1,4 +1,8 @@
-"""Makes the API calls for the steps of a deployment, which `compose` has decided."""
+"""Makes the API calls for the steps of a deployment, which `compose` has decided.
+
+A *payload* is a secret or a config.  The same code serves a real deployment and a dry run: for a
+dry run, the client is a `PlannedClient`, whose writes change nothing in the swarm.
+"""
 
 import contextlib
 import json
@@ -42,19 +46,21 @@ class Options:
 
     #: whether to remove the services that the files no longer name
     prune: bool = False
-    #: "always", "changed" or "never"
+    #: when to resolve an image's tag to a digest: "always", "changed" or "never"
     resolve_image: str = "always"
     #: Returns the headers with the login for an image's registry.  If it is None, no login is sent.
     logins: Callable[[str], dict[str, str]] | None = None
     #: whether the caller waits afterwards, and shows the services' progress itself
     is_awaited: bool = False
-    #: whether the caller already knows that the daemon is a manager that can judge a deployment
+    #: whether the caller already knows that the daemon is a manager that reports the progress of
+    #: deployments
     is_manager_checked: bool = False
     #: services that get new tasks even if nothing else changes
     restarted: frozenset[str] = frozenset()
     #: For some services, the image reference to resolve to a digest, regardless of `resolve_image`.
     lookups: Mapping[str, str] = field(default_factory=dict)
-    #: The `Source` of the deployment, if the caller has checked that it may deploy from there.
+    #: Where the deployment comes from, as a value of `Source`.  It is set only if the caller has
+    #: checked that the stack may be deployed from that source.
     source: str = ""
 
 
@@ -123,7 +129,7 @@ def _check_fixed_options(
         if specs.is_compose:
             raise error
         messages.warn(in_lines(str(error)))
-    if not specs.is_compose:  # the plan of a project has asked the nodes
+    if not specs.is_compose:  # for a project, the planner has checked the nodes' volumes
         deployed = (service["Spec"] for service in existing.services)
         for _, error in find_changed_volumes(specs, deployed):
             messages.warn(in_lines(str(error)))
@@ -179,7 +185,7 @@ def _execute_with_replan(
 
 
 def _is_for_service(operation: compose.Operation) -> bool:
-    """Whether it creates or updates a service; a removal does not count."""
+    """Whether the operation creates or updates a service; a removal does not count."""
     return isinstance(operation, compose.CreateService | compose.UpdateService)
 
 
@@ -245,11 +251,12 @@ class _Deployer:
         self._prepared: dict[int, tuple[Write, str]] = {}
 
     def foresee(self, operations: Sequence[compose.Operation]) -> None:
-        """Announce the next writes to a dry-run client; do nothing for a real one."""
+        """Tell a dry-run client in advance which writes follow; do nothing for a real client."""
         if not isinstance(self._client, PlannedClient):
             return
         self._prepared = {}
-        with contextlib.suppress(SwarmError):  # `execute` raises it, after the earlier writes
+        # `execute` meets the same error again, and raises it after the earlier writes.
+        with contextlib.suppress(SwarmError):
             for operation in operations:
                 self._prepared[id(operation)] = self._build_request(operation)
         self._client.foresee([write for write, _ in self._prepared.values()])
@@ -358,7 +365,7 @@ class _Deployer:
         target = path("services", operation.id, "update")
         query = {"version": str(operation.version), "keepSettings": "1"}
         if any(label == ROUTE or label.startswith("traefik.") for label in spec["Labels"]):
-            query["keepGuards"] = "1"  # for a leader of 0.4
+            query["keepGuards"] = "1"  # a leader of swarmd 0.4 reads this flag instead
         if self._source:
             query["source"] = self._source
         return Write("POST", target, query, headers, spec), warning
@@ -366,7 +373,7 @@ class _Deployer:
     def _was_rebuilt(self, service_id: str, spec: api.ServiceSpec) -> bool:
         """Whether an image that no registry knows has been built again on this node.
 
-        A scheduled job's next run takes the new build anyway.
+        Return False for a scheduled job, because its next run uses the new build anyway.
         """
         image = spec["TaskTemplate"]["ContainerSpec"]["Image"]
         is_named_by_content = "@" in image or image.startswith(BUILT)

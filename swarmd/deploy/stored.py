@@ -1,7 +1,8 @@
-"""A project as its last deployment has left it in the swarm, for a client without its folder.
+"""Plans a project from the files that the swarm stored at its last deployment.
 
-It reads no file and no variable of this machine.  Uploads, secrets, folders and builds stay as they
-are deployed: a placeholder stands for their data while the project is planned.
+This serves a client that lacks the project's folder, and reads no file and no variable of this
+machine.  Uploads, secrets, folders and builds stay as they are deployed: a placeholder stands for
+their data while the project is planned.
 """
 
 import base64
@@ -147,29 +148,37 @@ def load_stored(stack: str, deployed: DeployedProject) -> compose.Loaded | None:
 def _apply_edit(stack: str, files: Sequence[StackFile], edit: Edit) -> _StoredProject:
     inputs = files[0].inputs
     assert inputs is not None
-    if unknown := edit.texts.keys() - inputs.env_files.keys() - {file.name for file in files}:
-        raise InvalidArgumentError(f"{stack} has no file {min(unknown)}: to add one, {_UP_ADVICE}")
+    if unknown_names := edit.texts.keys() - inputs.env_files.keys() - {file.name for file in files}:
+        raise InvalidArgumentError(
+            f"{stack} has no file {min(unknown_names)}: to add one, {_UP_ADVICE}"
+        )
     variables = inputs.variables
     if edit.variables is not None:
         variables = parse_as_compose(edit.variables, {}, name="variables", warn=_refuse)
     env_files = {name: edit.texts.get(name, text) for name, text in inputs.env_files.items()}
     inputs = msgspec.structs.replace(inputs, variables=variables, env_files=env_files)
-    edited = [
+    edited_files = [
         StackFile(name=file.name, text=edit.texts.get(file.name, file.text), inputs=inputs)
         for file in files
     ]
-    old = index_values(files)
-    new = index_values(edited)
+    old_values = index_values(files)
+    new_values = index_values(edited_files)
     return _open_project(
-        stack, edited, {name for name in {*old, *new} if old.get(name) != new.get(name)}
+        stack,
+        edited_files,
+        {
+            name
+            for name in {*old_values, *new_values}
+            if old_values.get(name) != new_values.get(name)
+        },
     )
 
 
 def _check_variables(project: _StoredProject, old: compose.Loaded, new: compose.Loaded) -> None:
     """Refuse an edit that leaves a variable without a value, or sets one that nothing uses.
 
-    An empty password must not go live, and a value that would not be stored must not seem to be
-    accepted.
+    The first rule keeps an empty password from being deployed.  The second exists because the swarm
+    stores only the variables that are used, so the edit would be dropped silently.
     """
     old_notes = {_LINE_NUMBER.sub("", note.text) for note in old.notes}
     for note in new.notes:
@@ -178,12 +187,12 @@ def _check_variables(project: _StoredProject, old: compose.Loaded, new: compose.
             and _LINE_NUMBER.sub("", note.text) not in old_notes
         ):
             _refuse(note.text.replace(UNSET_NOTE, "is not set: add it to the variables"))
-    used = find_used_variables(new, project.inputs.env_files.values())
-    for name in sorted(used):
+    used_variables = find_used_variables(new, project.inputs.env_files.values())
+    for name in sorted(used_variables):
         if project.variables.get(name) == _PLACEHOLDER:
             _refuse(f"the swarm has not kept the value of {name}: add it to the variables")
-    used |= {secret.get("environment", "") for secret in new.written["secrets"].values()}
-    for name in sorted(project.inputs.variables.keys() - used):
+    used_variables |= {secret.get("environment", "") for secret in new.written["secrets"].values()}
+    for name in sorted(project.inputs.variables.keys() - used_variables):
         if project.variables[name] != old.environment.get(name):
             _refuse(f"no service uses {name}: add `{name}: ${{{name}}}` to the environment of one")
 
@@ -202,7 +211,8 @@ def _keep_data(
 ) -> compose.StackSpecs:
     """Replace the placeholders of secrets and configs by empty data, which keeps the deployed data.
 
-    Refuse those that are not deployed, and those in `changed`, whose source has been edited.
+    Refuse a secret or config that is not deployed, or that is in `changed`.  `changed` has the kind
+    and name of each one that now comes from another file or variable.
     """
 
     def keep(payloads: StackPayloads) -> StackPayloads:
@@ -247,4 +257,5 @@ def plan_stored(
                 _refuse_mount(item.join([part.subpath]))
     changed_sources = dict(_list_sources(stack, new).items() - _list_sources(stack, old).items())
     plan = plan.with_specs(functools.partial(_keep_data, client, changed_sources))
-    return replace(plan, data=replace(plan.data, files=replace(plan.data.files, lines=())))
+    files_without_lines = replace(plan.data.files, lines=())
+    return replace(plan, data=replace(plan.data, files=files_without_lines))

@@ -1,4 +1,8 @@
-"""The steps that `swarmd up` adds to a deployment: set homes, check builds, list addresses."""
+"""The steps that `swarmd up` adds to a deployment: set homes, check builds, list addresses.
+
+A slot is one replica of a service, such as `db.1`.  Its home is the node that has its volumes, and
+on which it therefore runs.  A label on that node records the home.
+"""
 
 import functools
 from collections.abc import Callable, Iterator, Sequence
@@ -27,10 +31,10 @@ from swarmd.model.storage.data_labels import old_copy_label
 
 
 def set_home(client: Client, step: SetHome) -> None:
-    """Give the home's label to the step's node alone.
+    """Put the slot's home label on the step's node, and remove the label from all other nodes.
 
-    Raises PreconditionError if the caller may not label nodes, or the data has left that node since
-    the plan.
+    Raises PreconditionError if the caller may not label nodes, or if the data has left that node
+    since the plan was made.
     """
     label = home_label(step.service, step.slot)
     try:
@@ -51,7 +55,7 @@ def set_home(client: Client, step: SetHome) -> None:
 def _add_home(step: SetHome, label: str, node: api.Node) -> api.NodeSpec:
     """Return the node's spec with the home label, unless a volume has moved away from the node.
 
-    A move changes the node's version, so one that happens after this check makes the update fail.
+    A move changes the node's version, so a move after this check makes the update fail.
     """
     labels = node["Spec"]["Labels"]
     for name in step.volumes:
@@ -64,7 +68,7 @@ def _add_home(step: SetHome, label: str, node: api.Node) -> api.NodeSpec:
 def relabel(
     client: Client, node_id: str, *, add: Sequence[str] = (), remove: Sequence[str]
 ) -> None:
-    """Remove home labels of a node, and then add some."""
+    """Remove the labels `remove` from a node, and then set each label of `add` to "yes"."""
 
     def make_spec(node: api.Node) -> api.NodeSpec:
         labels = {key: text for key, text in node["Spec"]["Labels"].items() if key not in remove}
@@ -80,7 +84,7 @@ def _update_node(
 
 
 def check_builds(project: Project, plan: DataPlan) -> None:
-    """Raises ComposeError if a build of the plan lacks its sources."""
+    """Raise ComposeError if the source files of an image that the plan builds are missing."""
     platforms = node_platforms(plan.swarm.nodes.values())
     for recipe in recipes(plan.files.loaded, str(project.folder), platforms):
         check_sources(recipe)
@@ -89,8 +93,10 @@ def check_builds(project: Project, plan: DataPlan) -> None:
 def unnamed_volumes(client: Client, specs: compose.StackSpecs) -> Iterator[str]:
     """Yield a warning for each service that runs with a volume which only its image declares."""
     all_volumes = cast("api.VolumeList", client.find("/swarmd/volumes") or {}).get("Volumes", ())
-    tasks = (name for volume in all_volumes if volume["IsAnonymous"] for name in volume["UsedBy"])
-    for name in sorted({task.rpartition(".")[0] for task in tasks} & specs.services.keys()):
+    task_names = (
+        name for volume in all_volumes if volume["IsAnonymous"] for name in volume["UsedBy"]
+    )
+    for name in sorted({task.rpartition(".")[0] for task in task_names} & specs.services.keys()):
         yield (
             f"{name} has a volume without a name, and its next task gets an empty one. If it keeps "
             "data there, mount a named volume at the path that its image declares"
@@ -141,9 +147,10 @@ def _list_serving(client: Client, stack: str) -> Iterator[api.Service]:
 
 
 def _find_node_addresses(client: Client) -> list[str]:
-    """Return the floating address or else the node's, followed by the address that ssh uses, if any.
+    """Return the addresses at which the user may reach the swarm's published ports.
 
-    The second one matters on a cloud, where the first is private.
+    The first is the swarm's floating address, or else this node's address.  If the client connects
+    by ssh, the address that ssh uses follows, because on a cloud the first address is private.
     """
     swarm = client.get("/info", {"only": "swarm"})["Swarm"]
     labels = (swarm.get("Cluster") or {}).get("Spec", {}).get("Labels") or {}

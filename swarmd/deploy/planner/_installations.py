@@ -1,4 +1,9 @@
-"""Finds where Docker Compose has a project, and keeps a plain `up` from starting without its data."""
+"""Finds where Docker Compose has a project, so that a plain `up` does not start without its data.
+
+An *installation* is a project's containers and data under Docker Compose on one node, and an
+`Origin` pairs it with that node.  A *take-over* replaces the installation by a stack.  A
+*hand-back* returns the data to Compose, and marks the swarm's volumes as *old copies*.
+"""
 
 import re
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
@@ -49,7 +54,7 @@ def _advise_take_over(purpose: str) -> NextStep:
 def find_origin(
     facts: Facts, stack: str, swarm: Swarm, node: str | None, warn: Callable[[str], None]
 ) -> Origin:
-    """Wait until an earlier attempt has ended, and return the installation to take over.
+    """Wait until any earlier take-over has ended, and return the installation to take over.
 
     Raises PreconditionError.
     """
@@ -68,7 +73,8 @@ def find_origin(
                 ),
             ]
             raise PreconditionError("\n".join(map(one_line, lines)))
-        origin, *others = [o for o in origins if node in (o.host, o.node_id)] or origins
+        origins_on_named_node = [found for found in origins if node in (found.host, found.node_id)]
+        origin, *others = origins_on_named_node or origins
         if others:
             hosts = swarm.names({found.node_id for found in origins})
             raise PreconditionError(
@@ -76,7 +82,8 @@ def find_origin(
             )
         handover = facts.fetch_project(stack).handover
         if handover and handover.lacks_start and origin.installation.phase is Phase.DEPLOYED:
-            # Its start under Compose has failed, so the node still has the last take-over.
+            # The project was handed back, but failed to start under Compose.  So the node still
+            # reports the phase of the last take-over, which no longer applies.
             installation = msgspec.structs.replace(origin.installation, phase=Phase.NONE)
             origin = replace(origin, installation=installation)
         if not (origin.installation.phase.is_busy or (handover and not handover.stage.has_ended)):
@@ -92,15 +99,18 @@ def find_origin(
 def check_installations(
     facts: Facts, stack: str, loaded: compose.Loaded, swarm: Swarm, names: Collection[str]
 ) -> Iterator[str]:
-    """Yield warnings.  Raises PreconditionError if a new service would lack its data from Compose."""
-    new = [name for name in names if name_in(stack, name) not in swarm.services]
-    if not new:
+    """Yield warnings about the project's installations under Docker Compose.
+
+    Raises PreconditionError if a new service would start without the data that it has there.
+    """
+    new_services = [name for name in names if name_in(stack, name) not in swarm.services]
+    if not new_services:
         return
     response = facts.find_installations(stack)
-    origins, missing = _read_installations(response, stack, swarm)
+    origins, unsearched_nodes = _read_installations(response, stack, swarm)
     if response:
         for origin in _make_origins(response.get("Removed", {}), stack, swarm):
-            _check_diverged(facts, origin, loaded, swarm, new)
+            _check_diverged(facts, origin, loaded, swarm, new_services)
     if not swarm.services and (origins or _has_old_copies(swarm, stack)):
         _check_returned(facts, stack, origins, swarm)
     for origin in origins:
@@ -109,26 +119,26 @@ def check_installations(
             raise PreconditionError(one_line(_describe_busy(origin))).with_steps(
                 _advise_take_over("go on with it, if it was interrupted")
             )
-        if phase is Phase.DEPLOYED or not any(map(origin.list_replicas, new)):
+        if phase is Phase.DEPLOYED or not any(map(origin.list_replicas, new_services)):
             continue
         is_running = any(container.is_running for container in origin.installation.containers)
         state = f"{stack} {'runs' if is_running else 'is stopped'} under Docker Compose on {origin.host}"
-        if left_behind := origin.find_left_behind(loaded, swarm, new):
+        if left_behind := origin.find_left_behind(loaded, swarm, new_services):
             _check_left_behind(origin, loaded, swarm, left_behind, state)
             yield one_line(f"{state}, and starts here without {' and '.join(left_behind)}")
             continue
-        _check_diverged(facts, origin, loaded, swarm, new)
+        _check_diverged(facts, origin, loaded, swarm, new_services)
         yield one_line(f"{state}. `swarmd up --take-over` replaces it, with its images and data")
-    for node_id, reason in missing.items():
-        yield from _check_unsearched(stack, loaded, swarm, new, (node_id, reason))
+    for node_id, reason in unsearched_nodes.items():
+        yield from _check_unsearched(stack, loaded, swarm, new_services, (node_id, reason))
 
 
 def _check_left_behind(
     origin: Origin, loaded: compose.Loaded, swarm: Swarm, left_behind: Sequence[str], state: str
 ) -> None:
     """Refuse to start without this data, unless the user has chosen the swarm's own copies."""
-    has_rivals = origin.has_rivals(loaded, swarm)
-    if has_rivals and swarm.is_ignored(origin.node_id):
+    swarm_has_own_copies = origin.has_rivals(loaded, swarm)
+    if swarm_has_own_copies and swarm.is_ignored(origin.node_id):
         return
     lines = [
         f"{state}, and would start here without this data:",
@@ -138,7 +148,9 @@ def _check_left_behind(
         _advise_take_over("bring it along"),
         NextStep("for a second, empty installation, give another --project-name"),
     ]
-    if has_rivals and not any(container.has_run for container in origin.installation.containers):
+    if swarm_has_own_copies and not any(
+        container.has_run for container in origin.installation.containers
+    ):
         # A take-over would set the swarm's data aside for containers that never ran.
         steps.insert(0, origin.advise_choosing_swarm(swarm, left_behind))
     raise PreconditionError("\n".join(map(one_line, lines))).with_steps(*steps)
@@ -147,7 +159,7 @@ def _check_left_behind(
 def _check_diverged(
     facts: Facts, origin: Origin, loaded: compose.Loaded, swarm: Swarm, names: Collection[str]
 ) -> None:
-    """Refuse to start on the swarm's copies if Compose has gone on with its own."""
+    """Refuse to start on the swarm's volumes if Compose has run again since the take-over."""
     if swarm.services or swarm.is_ignored(origin.node_id):
         return
     diverged = origin.find_diverged(loaded, swarm, names)
@@ -171,7 +183,11 @@ def _has_old_copies(swarm: Swarm, stack: str) -> bool:
 
 
 def _check_returned(facts: Facts, stack: str, origins: Collection[Origin], swarm: Swarm) -> None:
-    """Refuse a project that was handed back, unless Compose is gone and the user has chosen copies."""
+    """Refuse to deploy a project whose data was handed back to Docker Compose.
+
+    It is accepted only if Compose no longer has the project, and the user has removed the marks
+    that make the swarm's volumes old copies.
+    """
     handover = facts.fetch_project(stack).handover
     if handover is None or not handover.is_returned:
         return

@@ -1,4 +1,9 @@
-"""Lists the steps of a plan, in the order in which they are carried out."""
+"""Lists the steps of a plan, in the order in which they are carried out.
+
+A *slot* is one replica of a service, and its *home* is the node that has its volumes.  A *folder*
+is a directory of the project that is uploaded into a volume.  A *take-over* replaces containers of
+Docker Compose, and keeps their data.
+"""
 
 import hashlib
 import json
@@ -36,7 +41,7 @@ from swarmd.deploy.planner.images import ImagePlanner
 from swarmd.deploy.planner.plan import Plan
 from swarmd.model.scheduling.dependencies import Condition, parse_dependencies
 
-#: Returns the outcome of the plan's dry run.  It is called only if that matters.
+#: Returns the outcome of the plan's dry run.  It is called only if a step depends on that outcome.
 Forecast: TypeAlias = Callable[[], answers.Outcome]
 
 
@@ -61,8 +66,8 @@ def list_preparations(plan: Plan) -> Iterator[Preparation]:
         if plan.shared:
             yield from list_overlays(plan.shared)
             yield from list_overlay_waits(plan.shared)
-        is_led = take_over.is_led and not take_over.is_resumed
-        if is_led and (request := take_over.describe_release()):
+        starts_on_leader = take_over.is_led and not take_over.is_resumed
+        if starts_on_leader and (request := take_over.describe_release()):
             yield ReleaseCopies(node_id=take_over.origin.node_id, request=request)
     if plan.needs_build:
         services = plan.data.files.loaded.written["services"]
@@ -90,7 +95,8 @@ def list_overlay_waits(shared: SharedNetworks) -> Iterator[AwaitOverlay]:
 def list_pulls(images: ImagePlanner) -> Iterator[PullImage]:
     """Yield a step for each image that is pulled before anything changes.
 
-    The leader's pre-pull covers the other nodes, but comes after other services have changed.
+    The leader also pulls a service's image before it updates the service, on the remaining nodes.
+    But by then other services may have changed already.
     """
     for name, image in images.list_needed():
         yield PullImage(
@@ -150,6 +156,7 @@ def list_uploads(
 
 
 def _find_host(forecast: answers.Outcome, group: Group) -> str:
+    """Return the hostname of a node on which the dry run places a task of the group, or ""."""
     changed = (diff for diff in forecast["Differences"] if diff["Name"] in group.services)
     return next((task["After"] for diff in changed for task in diff["Tasks"] if task["After"]), "")
 
@@ -192,7 +199,7 @@ def plan_commit(plan: Plan) -> CommitWrites:
 
 
 def list_homes(data: DataPlan) -> Iterator[SetHome]:
-    """Yield a step for each slot whose only home is not yet the node of its data."""
+    """Yield a step for each slot unless the node with its data is already its only home."""
     swarm = data.swarm
     if len(swarm.nodes) <= 1:
         return
@@ -226,7 +233,7 @@ def plan_specs(plan: Plan) -> WriteSpecs:
 
 
 def _compute_digest(specs: compose.StackSpecs) -> str:
-    """Hash the specs without the data of secrets, since a reader could guess a password from that."""
+    """Hash the specs.  Secrets' data is left out, since a hash would help to guess a password."""
     secrets = {name: {**spec, "Data": ""} for name, spec in specs.secrets.specs.items()}
     text = json.dumps(
         [specs.services, specs.networks, secrets, specs.configs.specs], sort_keys=True

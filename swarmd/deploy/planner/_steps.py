@@ -1,7 +1,10 @@
 """The steps of a project's deployment, as data that can be printed, compared and encoded.
 
-A step only names what is large or secret.  The sources of builds, the files of folders and the specs
-stay with the plan.  No step has a login, a secret's data, or a digest of that data.
+A step refers to large or secret data only by name.  The sources of builds, the files of folders and
+the specs stay with the plan.  No step has a login, a secret's data, or a digest of that data.
+
+A *slot* is one replica of a service, and its *home* is the node that has its volumes.  A *folder*
+is a mounted directory of the project, and its *store* holds the uploaded versions of its files.
 """
 
 from collections.abc import Mapping
@@ -18,7 +21,10 @@ class _Step(msgspec.Struct, frozen=True, tag=True, tag_field="step"):
 
 
 class CreateOverlay(_Step, frozen=True, kw_only=True):
-    """Extend a bridge that the project shares.  The overlay belongs to no stack, and outlasts this one."""
+    """Create the overlay network that extends a shared bridge network to the swarm.
+
+    The overlay belongs to no stack, so it stays when this stack is removed.
+    """
 
     name: str
     request: Mapping[str, object]
@@ -32,7 +38,7 @@ class AwaitOverlay(_Step, frozen=True, kw_only=True):
 
 
 class ReleaseCopies(_Step, frozen=True, kw_only=True):
-    """Tell the leader that Compose's data on this node counts, and that the swarm's copies are old."""
+    """Tell the leader that Compose's data on this node is current, and the swarm's copies are old."""
 
     node_id: str
     request: Mapping[str, object]
@@ -135,7 +141,7 @@ class CommitWrites(_Step, frozen=True, kw_only=True):
     """Make these writes as one revision."""
 
     writes: tuple[Write, ...]
-    #: see `Commit`
+    #: the parameters of the deployment header; `Commit` explains this field and the next
     terms: tuple[str, ...]
     premises: Mapping[str, str] | None
     #: the node whose containers of Docker Compose hand their data over first; else empty

@@ -1,4 +1,8 @@
-"""Refuses `swarmd up` while a container outside the swarm, or an orphan, writes to the project's data."""
+"""Refuses `swarmd up` while another container writes to the project's data.
+
+The other writer is either a container outside the swarm, or the task of an *orphan*: a deployed
+service that the Compose files no longer define.
+"""
 
 import posixpath
 import re
@@ -102,7 +106,11 @@ def _advise_stopping(plan: DataPlan, stack: str, service: str, task: api.Task) -
 
 
 def _find_renamed(plan: DataPlan, specs: StackSpecs) -> Iterator[tuple[str, str, str]]:
-    """Yield (orphan, new service, volume) where only the orphan had that volume at that path."""
+    """Yield (orphan, new service, volume) for each service that seems to have been renamed.
+
+    That is a new service which mounts a volume at the same path as an orphan does, while no other
+    deployed service has that mount.
+    """
     deployed = plan.swarm.services
     for name in sorted(specs.services.keys() - deployed.keys()):
         for volume in volumes(specs.services[name]):
@@ -172,7 +180,7 @@ def _list_sources(spec: api.ServiceSpec) -> Iterator[str]:
 
 
 def _list_nodes(plan: DataPlan, spec: api.ServiceSpec) -> list[str]:
-    """Return the node of the spec's data, or else all nodes that its pins allow."""
+    """Return the node that has the service's data, or else all nodes that its constraints allow."""
     for group in plan.groups:
         if group.node_id and spec["Name"] in group.services:
             return [group.node_id]
@@ -189,7 +197,10 @@ def _list_nodes(plan: DataPlan, spec: api.ServiceSpec) -> list[str]:
 
 
 def _find_networks(facts: Facts, specs: StackSpecs) -> Iterator[_Obstacle]:
-    """Yield an obstacle for each network of Compose on the manager that would stop the next attempt."""
+    """Yield an obstacle for each of Compose's networks whose name the stack needs.
+
+    Such a network on the manager would make the next `swarmd up` fail, so the user is told now.
+    """
     for network in facts.list_networks():
         name = network["Name"]
         project = (network.get("Labels") or {}).get(COMPOSE_PROJECT_LABEL)

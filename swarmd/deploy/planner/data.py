@@ -1,4 +1,8 @@
-"""Plans what becomes of a project's mounts, and which services stay with which data."""
+"""Plans what becomes of a project's mounts, and which services stay with which data.
+
+A *group* is a set of services that have to run on one node, because they share data.  That node is
+their *home*.  A *slot* is one replica of a service, such as `db.1`.
+"""
 
 import functools
 from collections.abc import Collection, Iterator, Mapping, Sequence
@@ -56,30 +60,32 @@ class DataPlan:
 
     stack: str
     swarm: Swarm
+    #: the project with its mounts rewritten, so that none needs the client's machine
     files: Carried
     groups: Sequence[Group] = ()
-    #: the specs of all services, including unselected ones; without `kept` and `groups`
+    #: the specs of all services, including unselected ones, before `kept` and `groups` are applied
     whole: compose.StackSpecs | None = None
     #: the mount paths whose anonymous volumes get a name
     kept: Paths = field(default_factory=dict)
-    #: each slot's node, overriding `groups`; empty for a slot that the leader binds by itself
+    #: The id of each slot's node, by service and slot number.  It overrides the node in `groups`,
+    #: and is empty if the leader assigns the home itself.
     homes: Mapping[tuple[str, int], str] = field(default_factory=dict)
     #: the mount paths whose existing anonymous volume is adopted, now or earlier
     adopted: Paths = field(default_factory=dict)
-    #: see `Project.root`
+    #: the repository or upload that all files must be in, or None; see `Project.root`
     root: Path | None = None
-    #: what reads the files; None for this machine's disk
+    #: the project through which files are read; None to read this machine's disk directly
     project: Project | None = None
     #: the files of each mounted path of the whole project; a path that is a volume has none
     mounted: Mapping[str, Sequence[LocalFile]] = field(default_factory=dict, repr=False)
 
     @property
     def has_builds(self) -> bool:
-        """Whether one of its services has an image to build."""
+        """Whether any of the services has an image to build."""
         return any("build" in service for service in self.files.loaded.written["services"].values())
 
     def specs(self, loaded: compose.Loaded) -> compose.StackSpecs:
-        """Return the specs of `loaded`, which is `files.loaded` or that with other images.
+        """Return the specs of `loaded`, which is `files.loaded` or a copy with other images.
 
         Raises ComposeError.
         """
@@ -98,8 +104,8 @@ class DataPlan:
     def _list_required(self, loaded: compose.Loaded) -> set[tuple[str, str]]:
         """Return the service and target of each mount with `create_host_path: false`.
 
-        A mount that is already deployed to create its source is left out, so that it stays as it
-        is.
+        A mount that is already deployed with `CreateMountpoint` is left out, so that its spec does
+        not change.
         """
         deployed = DeployedMounts(self.stack, self.swarm)
         return {
@@ -128,7 +134,7 @@ class DataPlan:
             yield Remark(line + ", ".join(group.data), line + ", ".join(mounted))
 
     def list_explicit_names(self) -> set[str]:
-        """Return the names that the files give by `name`, and from which no prefix may be cut."""
+        """Return the names that the files set with the key `name`.  They are shown in full."""
         return list_explicit_names(self.files.loaded, self.stack)
 
     def _name_data(self) -> dict[str, str]:
@@ -232,15 +238,19 @@ def plan_data(
         )
 
     plan = make_plan(selected)
-    chosen = {name_in(project.name, name) for name in selected.model["services"]}
-    whole = plan if selected.left_out == loaded.left_out else make_plan(loaded)
-    specs = whole.specs(whole.files.loaded)
+    selected_services = {name_in(project.name, name) for name in selected.model["services"]}
+    whole_plan = plan if selected.left_out == loaded.left_out else make_plan(loaded)
+    specs = whole_plan.specs(whole_plan.files.loaded)
     plan = replace(plan, mounted={path: layout.uploads.get(path, ()) for path in covered})
-    return replace(plan, groups=groups(specs, swarm, chosen), whole=specs)
+    return replace(plan, groups=groups(specs, swarm, selected_services), whole=specs)
 
 
 def resolve_devices(stack: str, loaded: compose.Loaded, swarm: Swarm) -> compose.Loaded:
-    """Apply `mount_devices`.  A volume that exists stays, unless a data directory has replaced it."""
+    """Turn each volume whose `device` is a relative path into mounts of that path.
+
+    A volume that already exists is left as it is.  The exception is one that no service uses, if
+    the volume that swarmd makes for that path (its data directory) exists too.
+    """
 
     def stays(key: str) -> bool:
         volume = loaded.model["volumes"][key]
@@ -282,9 +292,10 @@ def _choose_mode(project: Project, deployed: DeployedMounts, path: str, use: Use
 
 
 def _has_data_directory(stack: str, swarm: Swarm, volume: str) -> bool:
-    """Whether the volume exists.  Raises PreconditionError if a silent node may have it.
+    """Return whether the volume exists.
 
-    Only `up` makes such a volume, so it can only be at the home of a service that was removed.
+    Raises PreconditionError if a node that does not answer may have the volume.  Only `up` creates
+    such a volume, so only the homes of the stack's removed services are in question.
     """
     if swarm.has_volume(volume):
         return True

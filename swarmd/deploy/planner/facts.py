@@ -11,10 +11,10 @@ from swarmd.model.storage.merge import Entries, FolderQuery, FolderState
 
 
 class Facts(Protocol):
-    """Queries that change nothing.  Each is made only if it matters, and may raise SwarmError."""
+    """Queries that change nothing.  Each is made only if needed, and may raise SwarmError."""
 
     def fetch_project(self, stack: str) -> DeployedProject:
-        """Return what the leader knows of the project, with the premises of a plan."""
+        """Return what the leader knows of the project, including the state that a plan assumes."""
 
     def look_at(self, stack: str, ignored_nodes: Collection[str]) -> Swarm:
         """Return the stack's services, the nodes and their volumes."""
@@ -23,7 +23,7 @@ class Facts(Protocol):
         """Whether the caller has less than an administrator's rights."""
 
     def fetch_versions(self) -> api.Versions:
-        """Return what `Swarm.versions` does, for a deployment that has no `Swarm`."""
+        """Return the same as `Swarm.versions`, for a caller that has no `Swarm` object."""
 
     def fetch_hostname(self) -> str:
         """Return the hostname of the manager that answers."""
@@ -32,13 +32,13 @@ class Facts(Protocol):
         """Return the networks of the swarm, and those of the answering manager's engine."""
 
     def list_verdicts(self, stack: str) -> Sequence[answers.Verdict]:
-        """Return the leader's verdict on each service of a deployed stack."""
+        """Return the state of each service of a deployed stack, as the leader reports it."""
 
     def list_tasks(self, service: str, desired_state: str = "") -> Sequence[api.Task]:
         """Return a service's tasks.  Without a `desired_state`, those that have ended are included."""
 
     def find_secrets(self, names: Sequence[str]) -> Mapping[str, api.Payload]:
-        """Return those of these secrets that exist, by name."""
+        """Return the secrets that have these names, by name.  Missing ones are left out."""
 
     def find_last_specs(self, stack: str, names: set[str]) -> Mapping[str, api.ServiceSpec]:
         """Return the last spec of each of these removed services, as far as the revisions have it."""

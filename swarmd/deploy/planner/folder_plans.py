@@ -1,4 +1,10 @@
-"""Holds the plan for one mounted folder, and words its lines and refusals."""
+"""Holds the plan for one mounted folder, and builds the messages about it.
+
+A *folder* is a path of the project that becomes a volume.  A *version* is one uploaded state of its
+files, and is kept in a second volume, the folder's *store*.  A *part* is a path inside the folder
+that has a mount of its own.  An *upload* is the alternative to a volume: a small read-only mount
+whose files travel as configs or secrets, and which ties no service to a node.
+"""
 
 import re
 import shlex
@@ -29,10 +35,11 @@ _FOR_EXCHANGE = re.compile(
 
 @dataclass(kw_only=True, slots=True)
 class FolderPlan:
-    """One folder, as this machine and its volume have it."""
+    """The plan for one folder: its files on this machine, and the state of its volume."""
 
     folder: Folder
     scan: Scan
+    #: whether the folder's volume does not exist yet
     is_new: bool
     #: see `scan_folder`
     owner: tuple[int, int] | None = None
@@ -43,7 +50,7 @@ class FolderPlan:
     version: str = ""
     #: whether the folder is imported as a whole before its first version
     is_seeded: bool = False
-    #: why nothing is sent
+    #: the reason why no files can be sent, or "" if they can
     obstacle: str = ""
     #: for a new folder: the volume that a deployed service writes to in its place
     former_volume: str = ""
@@ -55,14 +62,14 @@ class FolderPlan:
 
     @property
     def needs_sending(self) -> bool:
-        """Whether its store lacks the new version, and can get it."""
+        """Whether the folder's store lacks the new version, and nothing prevents sending it."""
         return (
             bool(self.update.version and not self.obstacle)
             and self.version not in self.state.stored
         )
 
     def join(self, paths: Collection[str], most: int = _MAX_NAMED_PATHS) -> str:
-        """Name the first of these paths in the folder, for a message."""
+        """List paths of the folder for a message, such as "./data/a, ./data/b and 3 more"."""
         folder = self.folder
         unnamed_count = len(paths) - most
         shown = (
@@ -138,9 +145,8 @@ def describe_volume(item: FolderPlan, *, is_uncopied: bool = False) -> str:
     elif is_uncopied or item.scan.entries.keys() - {ROOT}:
         initial_content = ", and is new and empty"
     else:
-        initial_content = (
-            ", and starts with the image's files, if any"  # the engine fills an empty volume
-        )
+        # The engine fills an empty volume from the image.
+        initial_content = ", and starts with the image's files, if any"
     return Remark(line + initial_content, f"{folder.shown} {label}{initial_content}")
 
 
@@ -150,7 +156,11 @@ def advise_read_only(
     specs: Iterable[api.ServiceSpec],
     groups: Sequence[Group],
 ) -> Iterator[str]:
-    """Yield one line on the new volumes that `:ro` would turn into uploads, if that frees a service."""
+    """Yield a line that advises `:ro` for the new volumes that would then become uploads.
+
+    A volume is named only if a service that mounts it has no other data, and so would no longer be
+    tied to a node.
+    """
     candidates = {
         item.folder.volume: item.folder.shown
         for item in items
@@ -216,9 +226,11 @@ def describe_absent_parts(item: FolderPlan) -> Iterator[str]:
 
 
 def describe_exchange(folders: Collection[Folder], adopted: Collection[str] = ()) -> Iterator[str]:
-    """Yield warnings for those of these new volumes that may be meant as folders of the host.
+    """Yield warnings for new volumes that the user may have meant as shared folders of the host.
 
-    Only for the `adopted` volumes does a container of Compose tell where a relative path is.
+    These are folders with names such as `./import`, and paths outside the project.  The advice for
+    an `adopted` volume may use the relative path, because Compose's container shows where that path
+    is on the host.
     """
     volumes = {folder.shown: folder.volume for folder in folders if not folder.file_name}
     shown = list(volumes)

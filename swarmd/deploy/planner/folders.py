@@ -1,4 +1,10 @@
-"""Gives each mounted folder of a project the version of its files that tasks are to get."""
+"""Plans which version of each mounted project folder the tasks are to get.
+
+A *folder* is a path of the project that becomes a volume.  A *version* is one uploaded state of its
+files, and is kept in a second volume, the folder's *store*.  A *part* is a path inside the folder
+that has a mount of its own.  A folder is *seeded* if it is first imported as a whole, and *adopted*
+if a take-over fills its volume with the data that Docker Compose used.
+"""
 
 import os
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
@@ -100,7 +106,11 @@ class FolderPlanner:
         self.plan = replace(plan, files=replace(plan.files, loaded=loaded))
 
     def _resolve(self, names: Sequence[str], folders: Sequence[Folder]) -> dict[str, list[str]]:
-        """Group the paths that a flag names by their volume, relative to its root."""
+        """Map each folder's volume to those of the named paths that lie in the folder.
+
+        `names` come from --keep-files or --overwrite-files.  The result's paths are relative to the
+        folder.
+        """
         paths: dict[str, list[str]] = {}
         for name in names:
             path = Path(name).expanduser() if name.startswith("~/") else self._project / name
@@ -182,7 +192,7 @@ class FolderPlanner:
         return item
 
     def _find_absent_parts(self, item: FolderPlan) -> set[str]:
-        """Return the parts that an existing volume lacks.  No database is read for that."""
+        """Return the parts that an existing volume lacks.  The query reads no database's files."""
         names = {part.subpath for part in item.parts}
         if not (names and item.node_id) or item.is_new or item.folder.volume in self._adopted:
             return set()
@@ -190,7 +200,7 @@ class FolderPlanner:
         return names - self.facts.inspect_folder(item.folder.volume, item.node_id, query).keys()
 
     def _check_parts(self, item: FolderPlan) -> None:
-        """Refuse a part that no version can bring, unless the volume has it."""
+        """Refuse a part that cannot be sent, such as a database, unless the volume already has it."""
         unsendable_paths = [*item.scan.databases, *item.scan.problems]
         unsendable_parts = select_within([part.subpath for part in item.parts], unsendable_paths)
         if (
@@ -231,6 +241,7 @@ class FolderPlanner:
         return next((expand_slot(name, 1) for name in former_volumes if name != volume), "")
 
     def _explain_obstacle(self, group: Group | None) -> str:
+        """Return why no files can be sent to the node of this group of services, or ""."""
         if group is None:
             return "each node has a volume of its own: to upload the files, mount them with :ro"
         node = self._levels.get("Nodes", {}).get(group.node_id, self._levels)
@@ -310,7 +321,10 @@ class FolderPlanner:
         }
 
     def find_outdated(self, specs: compose.StackSpecs) -> dict[str, dict[str, api.Mount]]:
-        """Return the new store mounts of each deployed service that is left out, by the stores' names."""
+        """Find the deployed services that `specs` leaves out, and whose folders get a new version.
+
+        Return the new mounts of the folders' stores, by service and then by the store's name.
+        """
         services = specs.services
         planned_mounts = _index_mounts(services.values())
         outdated: dict[str, dict[str, api.Mount]] = {}

@@ -1,4 +1,4 @@
-"""Refuses to generate a secret for data that was set up with another."""
+"""Refuses to generate a new password for existing data, which was set up with another one."""
 
 import re
 import shlex

@@ -1,7 +1,11 @@
 """Finds out which volumes a project's images declare, and keeps them as Compose does.
 
-An image may be built or pulled only after the plan is shown.  So `up` plans twice, both times before
-anything changes.  If an image stays unknown, the deployed tasks show which volumes it has.
+An image's `VOLUME` gives each task a new anonymous volume, whereas Compose reuses the old one.  So
+the plan mounts a named volume at that path, and *adopts* an existing anonymous volume by giving it
+that name.  *Undeclared data* is data that a known image, such as Redis, keeps without a `VOLUME`.
+
+An image may be built or pulled only after the plan is shown.  So `up` plans twice, both times
+before anything changes.  If an image stays unknown, the deployed tasks show which volumes it has.
 """
 
 import re
@@ -90,7 +94,7 @@ def _lacks_data_mount(spec: api.ServiceSpec) -> bool:
 
 
 class VolumePlanner:
-    """Adds the volumes without a name to the plan of a project's data.  It never changes afterwards.
+    """Adds the anonymous volumes to the plan of a project's data.  An instance is never modified.
 
     Attributes:
         plan: the given plan, with the mounts and homes that are known so far.
@@ -126,7 +130,8 @@ class VolumePlanner:
             whole, paths, self._swarm.services, completed - set(self._tasks.stopped)
         )
         self._warnings = naming.warnings
-        # Neither the anonymous volumes of older nodes nor those of other services can be adopted.
+        # An anonymous volume cannot be adopted on a node with an older swarmd, or for a service
+        # that is not being deployed.  Such a service keeps only the mounts that it already has.
         kept = {}
         for name, wanted_paths in naming.kept.items():
             can_adopt = name in self._selected_services and name not in self._on_old_nodes
@@ -174,13 +179,17 @@ class VolumePlanner:
 
     def _find_paths(self, name: str, spec: api.ServiceSpec) -> Collection[str]:
         """Return the volume paths of the service's image or, if that is unknown, of its deployment."""
-        running = (old.path for old in self._anonymous_volumes if old.service == name and old.path)
-        former = {*self._find_kept_mounts(name), *running}
-        paths = self._declared.get(name, former)
+        running_paths = (
+            old.path for old in self._anonymous_volumes if old.service == name and old.path
+        )
+        deployed_paths = {*self._find_kept_mounts(name), *running_paths}
+        paths = self._declared.get(name, deployed_paths)
         deployed_image = self._swarm.services.get(name, {}).get("Labels", {}).get(IMAGE_LABEL)
         # Adding the mount replaces the task, whose container has the only copy of the data.  So it
         # is added only if the image changes anyway, or if the path is a volume already.
-        may_mount = UNDECLARED_DATA in former or deployed_image != spec["Labels"].get(IMAGE_LABEL)
+        may_mount = UNDECLARED_DATA in deployed_paths or deployed_image != spec["Labels"].get(
+            IMAGE_LABEL
+        )
         is_kept = (name in self._with_undeclared_data and may_mount) or self._has_data_volume(
             name, spec
         )
@@ -189,7 +198,8 @@ class VolumePlanner:
     def _has_data_volume(self, name: str, spec: api.ServiceSpec) -> bool:
         """Return whether a service has, or had before `down`, a volume for undeclared data.
 
-        Such data is recognized only by the image's name and the command, and may outlast both.
+        Undeclared data is recognized only by the image's name and the command.  The volume must stay
+        mounted even if one of the two has changed since.
         """
         if name in self._swarm.services:
             return UNDECLARED_DATA in self._find_kept_mounts(name)
@@ -210,7 +220,7 @@ class VolumePlanner:
     def _must_preserve(self, name: str, specs: compose.StackSpecs) -> bool:
         """Return whether the service's anonymous volumes must be kept.
 
-        They need not be if an earlier plan has warned that each task starts empty.
+        They need not be kept if an earlier plan has already warned that each task starts empty.
         """
         if specs.services[name]["Labels"].get(COMPOSE) == "no":
             return False
@@ -230,9 +240,10 @@ class VolumePlanner:
                     raise PreconditionError().with_advice(silence).with_code(ErrorCode.UNAVAILABLE)
 
     def _plan_homes(self) -> None:
-        """Choose the homes of the slots that adopt volumes.
+        """Choose the node (the home) of each replica that adopts a volume.
 
-        The leader makes a running task's node its first home, so a caller need not label it.
+        If the replica runs and has no home yet, its entry is "".  The leader then makes the running
+        task's node the home, so the caller need not label that node.
         """
         homes = {}
         for old, _, is_set_aside in self._adoptions:
@@ -253,7 +264,7 @@ class VolumePlanner:
 
     @property
     def unknown(self) -> set[str]:
-        """The services whose images have not been seen."""
+        """The selected services whose images could not be inspected yet."""
         return self._selected_services - self._declared.keys()
 
     def lines(self, filled: Collection[str] = ()) -> list[str]:
@@ -304,8 +315,8 @@ class VolumePlanner:
                 )
             for target in sorted(deployed.keys() - find_kept(self._stack, spec).keys()):
                 volume = expand_slot(deployed[target], 1)
-                # `describe_unmounted` has already warned of this, unless it came to light only
-                # after the image was pulled.
+                # `describe_unmounted` has already warned of this volume, so a remark suffices.  But
+                # if the change was found only after the image was pulled, this line is the warning.
                 line_type = Risk if is_late else Remark
                 yield line_type(
                     f"{short_name} no longer mounts {volume} at {target}; the volume stays"
@@ -366,7 +377,8 @@ class VolumePlanner:
             if self._services[name]["Labels"].get(COMPOSE) != "yes":
                 continue
             short_name = self._format_names([name])
-            # The second form is that of a path with unusual characters.
+            # Match the names of the first replica's anonymous volumes.  The second alternative
+            # matches the name for a mount path with unusual characters.
             prefix = re.escape(f"{self._stack}_{UNNAMED}{short_name}")
             first_slot = re.compile(rf"{prefix}((\.[\w-]+)+|-.*\.\.[0-9a-f]{{6,}})")
             existing = (volume["Name"] for volume in self._swarm.volumes()["Volumes"])
@@ -380,7 +392,10 @@ class VolumePlanner:
                 )
 
     def check_replaced(self, forecast: Callable[[], answers.Outcome]) -> None:
-        """Raises PreconditionError if a task is replaced whose anonymous volume nobody can keep."""
+        """Raise PreconditionError if the deployment would lose an anonymous volume.
+
+        That happens if a task is replaced on a node whose swarmd is too old to adopt the volume.
+        """
         for old in self._anonymous_volumes:
             must_preserve = old.service in self._selected_services and self._must_preserve(
                 old.service, self._specs
@@ -400,7 +415,8 @@ class VolumePlanner:
     ) -> Iterator[adoption.Adoption]:
         """Yield the adoptions to carry out.
 
-        With a forecast, a volume is set aside only if its task is replaced.
+        Some adoptions only set a volume aside: they name it, but no task mounts it.  If there is a
+        `forecast` (the outcome of a dry run), these are skipped unless the task is replaced.
         """
         for item in self._adoptions:
             if (

@@ -1,7 +1,8 @@
-"""Gives `--pull` and `pull_policy` Compose's meaning.
+"""Chooses the image for each tag, so that `--pull` and `pull_policy` mean the same as in Compose.
 
-Compose runs the image that its host has under a tag.  Here the service's nodes stand for that host,
-and their image is pinned by its digest, so that it stays the same on any other node.
+Compose runs the image that its host has under a tag.  Here the service's nodes play the part of
+that host.  Their image is pinned by its digest, so that it stays the same on any other node.  A
+service's *home* is the node that has its data.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -45,7 +46,7 @@ class ImagePlanner:
 
     Attributes:
         tags: each such service's reference, as the files have it.
-        lookups: see `Options.lookups`; `choose` fills it.
+        lookups: the reference to resolve to a digest, by service; `choose` fills it.
     """
 
     def __init__(
@@ -94,9 +95,9 @@ class ImagePlanner:
                     else self._choose_pulled_image
                 )
                 answers = self.inspect(name, image) if is_mutable(image) else []
-                holders = [node for node in answers if "ImageID" in node]
-                line = choose(name, image, holders)
-                line = self._avoid_undone_image(name, image, holders) or line
+                nodes_with_image = [node for node in answers if "ImageID" in node]
+                line = choose(name, image, nodes_with_image)
+                line = self._avoid_undone_image(name, image, nodes_with_image) or line
                 if line:
                     lines.append(f"{self.short_name(name)} {line}")
         return lines
@@ -118,9 +119,8 @@ class ImagePlanner:
         # A take-over adds a digest to the name as the files have it, which may lack a tag.
         file_references = {image, tag_of(image), labels[IMAGE_LABEL]}
         is_from_files = not file_references.isdisjoint((last_image, last_image.partition("@")[0]))
-        if is_from_files or last_image.startswith(
-            "sha256:"
-        ):  # a take-over names images by their ids
+        is_from_take_over = last_image.startswith("sha256:")  # it names images by their ids
+        if is_from_files or is_from_take_over:
             return ""
         if self.policies[name] is PullPolicy.ALWAYS and not may_write_data(self.specs[name]):
             return ""
@@ -136,13 +136,13 @@ class ImagePlanner:
     def _avoid_undone_image(self, name: str, image: str, holders: Sequence[NodeImage]) -> str:
         """Keep a service off an image that was undone, and return the plan's line, or "".
 
-        After an undo, the tag on the nodes still leads to the bad release.
+        An undo takes a release back, but the tag on the nodes still names that release's image.
         """
         swarm = self._plan.swarm
-        chosen = self.lookups.get(name, "").rpartition("@")[2]
-        if not chosen and holders and name not in swarm.services:
-            chosen = holders[0]["ImageID"]
-        if chosen not in swarm.undone_images:
+        chosen_digest = self.lookups.get(name, "").rpartition("@")[2]
+        if not chosen_digest and holders and name not in swarm.services:
+            chosen_digest = holders[0]["ImageID"]
+        if chosen_digest not in swarm.undone_images:
             return ""
         last_spec = swarm.services.get(name) or self.facts.find_last_specs(self.stack, {name}).get(
             name
@@ -151,7 +151,7 @@ class ImagePlanner:
             last_spec is None
             or last_spec["Labels"].get(IMAGE_LABEL) != self.specs[name]["Labels"][IMAGE_LABEL]
         ):
-            return ""  # the files ask for it
+            return ""  # the service is new, or the files have changed its image
         if name in swarm.services:
             del self.lookups[name]
         elif "sha256:" in _get_image(last_spec):
@@ -211,7 +211,9 @@ class ImagePlanner:
         """
         deployed = self._plan.swarm.services[name]
         if updates_image(deployed["Labels"]):
-            return ""  # the leader chooses, and what a node has pulled may have failed
+            # The leader updates this image itself, and an image that a node has pulled may be one
+            # whose update has failed.
+            return ""
         adopted_id = _get_image(deployed) if _get_image(deployed).startswith("sha256:") else ""
         for node in holders:
             is_origin = node["Hostname"] == deployed["Labels"].get(TAKEN_FROM_LABEL)
@@ -251,7 +253,7 @@ class ImagePlanner:
         )
 
     def is_idle(self, name: str) -> bool:
-        """Whether the service is to have no task."""
+        """Whether the service is scaled to zero replicas."""
         return self.specs[name]["Mode"].get("Replicated", {}).get("Replicas") == 0
 
     def list_needed(self) -> Iterator[tuple[str, str]]:
@@ -260,7 +262,9 @@ class ImagePlanner:
             labels = self.specs[name]["Labels"]
             policy = self.policies[name]
             if self.is_idle(name) or shares_image(labels) or prune_threshold(labels):
-                continue  # only the pre-pull copies an image, or records it for pruning
+                # An idle service needs no image.  The others are left to the leader's pre-pull,
+                # because only it copies an image between nodes, or records it for pruning.
+                continue
             if name in self._with_manual_image:
                 continue
             is_changed = name in self.lookups or (
@@ -283,13 +287,14 @@ class ImagePlanner:
     def inspect(self, name: str, image: str) -> list[NodeImage]:
         """Return what each of the service's nodes has under that reference.
 
-        Raises PreconditionError if the image that has run on the service's data is unknown.
+        Raises PreconditionError if the service is not deployed, and the node with its data does not
+        answer.  It is then unknown which image has last run on that data.
         """
         nodes = self.facts.inspect_image(self.stack, name, image, self.list_constraints(name))
-        is_first = (
+        is_first_deployment = (
             name not in self._plan.swarm.services and self.policies[name] is PullPolicy.MISSING
         )
-        if self._list_homes(name) and is_first and nodes and "IsSilent" in nodes[0]:
+        if self._list_homes(name) and is_first_deployment and nodes and "IsSilent" in nodes[0]:
             raise PreconditionError(
                 one_line(
                     f"{nodes[0]['Hostname']} has the data of {self.short_name(name)}, and did not say which {image} it "

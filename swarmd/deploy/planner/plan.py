@@ -1,4 +1,9 @@
-"""Runs the planner's modules in order, and returns all that they have decided for a request."""
+"""Runs the planner's modules in order, and returns all that they have decided for a request.
+
+A *one-off* is the task that `swarmd run` starts.  A *take-over* replaces a project's containers of
+Docker Compose, and keeps their data.  A service's *home* is the node that has its volumes.  An
+*orphan* is a deployed service that the Compose files no longer define.
+"""
 
 import copy
 import functools
@@ -63,7 +68,7 @@ from swarmd.model.storage.volumes import SHARED_HOME
 
 @dataclass(frozen=True, kw_only=True)
 class Plan:
-    """All that was decided for a request.  Neither showing it nor carrying it out changes it."""
+    """All that was decided for a request.  Showing a plan or carrying it out never modifies it."""
 
     project: Project
     request: Request
@@ -73,19 +78,21 @@ class Plan:
     data: DataPlan
     folders: FolderPlanner
     rollout: Rollout
-    #: with stand-ins for the images that are yet to be built
+    #: the specs to deploy, with placeholders for the images that are yet to be built
     specs: compose.StackSpecs
-    #: None for a one-off, whose anonymous volumes are its own, as in Compose
+    #: The plan for the volumes that images declare.  It is None for a one-off, which gets new
+    #: anonymous volumes, as in Compose.
     volumes: VolumePlanner | None = None
     take_over: TakeOver | None = None
     deployed: DeployedProject = field(default_factory=DeployedProject)
     #: the last specs of the services that are new, but were deployed before a `down`
     former_specs: Mapping[str, api.ServiceSpec] = field(default_factory=dict)
+    #: the networks that the project shares with other projects
     shared: SharedNetworks | None = None
     #: the warnings that were given while the plan was made
     warnings: Sequence[str] = field(default_factory=list)
     binds: Binds = field(default_factory=Binds)
-    #: the files as they were read
+    #: the Compose files as they were loaded, before the planner rewrote them
     loaded: compose.Loaded | None = None
 
     @property
@@ -98,8 +105,8 @@ class Plan:
     def plan_again(self, loaded: compose.Loaded, declared: Paths, messages: Messages) -> Self:
         """Return the plan for the built and pulled images, and show what that adds.  Raises SwarmError.
 
-        `loaded` names the built images, and `declared` has the volume paths of the new ones.  The
-        Compose files, the folders and all other facts are those of this plan, which the user has seen.
+        `loaded` names the built images, and `declared` has the `VOLUME` paths of the new images.
+        The Compose files, the folders and all other facts stay as the user has seen them.
         """
         volumes = self.volumes and self.volumes.plan_again(declared, messages, self._list_filled())
         data = volumes.plan if volumes else self.data
@@ -111,6 +118,7 @@ class Plan:
         return replace(self, data=data, volumes=volumes, specs=specs, take_over=take_over)
 
     def _list_filled(self) -> set[str]:
+        """Return the volumes into which a take-over copies the data of Docker Compose."""
         return self.take_over.filled if self.take_over else set()
 
     def list_kept_warnings(self) -> list[str]:
@@ -166,15 +174,24 @@ class Plan:
         )
 
     def _describe_orphans(self) -> Iterator[str]:
-        """Yield warnings about the deployed services that the files lack, and whose they may be."""
+        """Yield warnings about the deployed services that the files lack.
+
+        A service that was deployed from another folder may belong to another project of the same
+        name, so it gets a separate warning.
+        """
         orphans = self.data.swarm.services.keys() - {*self.specs.services, *self.specs.left_out}
-        folders = self.deployed.folders
-        foreign = self.deployed.select_foreign(orphans, str(self.project.folder)) & folders.keys()
+        folder_by_service = self.deployed.folders
+        foreign_orphans = (
+            self.deployed.select_foreign(orphans, str(self.project.folder))
+            & folder_by_service.keys()
+        )
         if self.request.source is not Source.FILES:
-            foreign = set()  # a branch or an app has no lasting folder
-        for folder in sorted({folders[name] for name in foreign}):
-            folder_services = sorted(name for name in folders if folders[name] == folder)
-            lacking = ", ".join(name for name in folder_services if name in foreign)
+            foreign_orphans = set()  # a branch or an app has no lasting folder
+        for folder in sorted({folder_by_service[name] for name in foreign_orphans}):
+            folder_services = sorted(
+                name for name in folder_by_service if folder_by_service[name] == folder
+            )
+            lacking = ", ".join(name for name in folder_services if name in foreign_orphans)
             text = (
                 f"The files do not have {lacking}, which {folder} has deployed under the same name"
             )
@@ -189,7 +206,7 @@ class Plan:
                     f"{text}. If that is another project, give this one its own `name`. Only if "
                     f"it is the same, add --remove-orphans to remove {lacking}"
                 )
-        own_orphans = ", ".join(sorted(orphans - foreign))
+        own_orphans = ", ".join(sorted(orphans - foreign_orphans))
         if own_orphans and not self.request.remove_orphans:
             instruction = (
                 "follow the branch again with" if self.request.source is Source.BRANCH else "add"
@@ -197,30 +214,39 @@ class Plan:
             yield f"The files no longer have {own_orphans}: {instruction} --remove-orphans to remove that"
 
     def list_risks(self) -> Iterator[str]:
-        """Yield the warnings about data that is left behind, or unprotected.  The leader has more."""
-        before = self.data.swarm.services
-        in_files = {*self.specs.services, *self.specs.left_out}
+        """Yield warnings about data that is left behind, and about protections that are lost.
+
+        The leader adds further warnings in its dry run.
+        """
+        specs_before = self.data.swarm.services
+        names_in_files = {*self.specs.services, *self.specs.left_out}
         is_pruned = self.request.remove_orphans
         removed = {
-            name: spec for name, spec in before.items() if is_pruned and name not in in_files
+            name: spec
+            for name, spec in specs_before.items()
+            if is_pruned and name not in names_in_files
         }
-        after = {name: spec for name, spec in before.items() if name not in removed}
-        after |= self.specs.services
+        specs_after = {name: spec for name, spec in specs_before.items() if name not in removed}
+        specs_after |= self.specs.services
         yield from self.binds.warnings
         former_volumes = [item.former_volume for item in self.folders.items]
-        yield from describe_unmounted(before, after.values(), former_volumes)
-        yield from describe_unprotected({**self.former_specs, **removed}, after)
-        orphans = {name: spec for name, spec in after.items() if name not in in_files}
-        added = {name: spec for name, spec in after.items() if name not in before}
+        yield from describe_unmounted(specs_before, specs_after.values(), former_volumes)
+        yield from describe_unprotected({**self.former_specs, **removed}, specs_after)
+        orphans = {name: spec for name, spec in specs_after.items() if name not in names_in_files}
+        added = {name: spec for name, spec in specs_after.items() if name not in specs_before}
         yield from describe_unprotected(orphans, added)
-        yield from describe_unguarded({**self.former_specs, **removed}, after)
+        yield from describe_unguarded({**self.former_specs, **removed}, specs_after)
 
     def describe(self) -> Iterator[str]:
         """Yield the plan as lines for the user."""
         return map(str, self.list_lines())
 
     def list_lines(self) -> Iterator[str]:
-        """Yield the plan's lines, including each `Risk` and `Remark`, which msgspec cannot encode."""
+        """Yield the lines of the plan.
+
+        Some lines are a `Risk` or a `Remark`, which msgspec cannot encode.  `describe` yields plain
+        strings instead.
+        """
         notes = self.data.files.loaded.notes
         yield from (Remark(str(note)) for note in notes if note.severity is Severity.LEFT_OUT)
         if self.take_over:
@@ -262,7 +288,10 @@ class Plan:
                     yield describe_kept_settings(name, shown)
 
     def list_lookups(self) -> Mapping[str, str]:
-        """Return the images to pin, by service.  A one-off gets that of the service it is made from."""
+        """Return the image reference to resolve to a digest, by service.
+
+        A one-off gets the reference of the service that it is made from.
+        """
         if not self.request.is_one_off:
             return self.rollout.lookups
         image = self.rollout.lookups.get(name_in(self.project.name, self.request.names[0]))
@@ -309,13 +338,15 @@ def plan_project(
 ) -> Plan:
     """Decide all that `up` or `run` will do.  Raises SwarmError for what cannot work.
 
-    `explain_refusal` surrounds the queries that may lack a grant, and gets the plan so far.
+    `explain_refusal` takes the plan so far, and returns a context manager.  That context surrounds
+    the queries that may be refused because the caller lacks a grant.
     """
     warnings: list[str] = []
     warn = record_warnings(SILENT._replace(warn=warn), warnings.append).warn
     as_read, files = _load(project, request)
     selected_names = chosen(as_read, request.names, with_dependencies=request.with_dependencies)
-    deployed = request.deployed or facts.fetch_project(project.name)  # before all other facts
+    # The deployed project is read before all other facts, because it has the plan's premises.
+    deployed = request.deployed or facts.fetch_project(project.name)
     swarm = replace(
         facts.look_at(project.name, request.ignored_nodes),
         protection=deployed.protection,
@@ -362,7 +393,8 @@ def plan_project(
         declared_volumes = look_up_volumes(facts, project.name, data.files.loaded, swarm)
         declared_volumes |= take_over.anonymous_targets if take_over else {}
         volumes = VolumePlanner(facts, data, tasks, declared_volumes)
-        # An empty text means that nothing keeps the stopped server from being started again.
+        # A stopped server whose anonymous volumes are adopted loses no data when it starts again.
+        # Its obstacle in `TaskPlan.stopped` therefore becomes "", which means none.
         stopped_adopters = dict.fromkeys(volumes.adopters & tasks.stopped.keys(), "")
         data = volumes.plan
         tasks = replace(tasks, stopped={**tasks.stopped, **stopped_adopters})
@@ -395,9 +427,9 @@ def plan_project(
 
 
 def _load(project: Project, request: Request) -> tuple[compose.Loaded, list[dict[str, str]]]:
-    """Load the files, and refuse a key that no task can have.
+    """Load the files, and refuse a Compose key that swarmd does not support.
 
-    This comes first, because other refusals may only follow from that key.
+    This check comes first, because later errors might be mere consequences of that key.
     """
     loaded, files = project.load(request.profiles, request.names)
     refuse_not_yet(loaded)
@@ -414,7 +446,8 @@ def _name_checkouts(take_over: TakeOver) -> dict[str, str]:
     origin = take_over.origin
     loaded = take_over.loaded
     roots = find_roots(loaded)
-    # The outermost folder of a volume comes last, and so names it.
+    # Sort the longest paths first.  If several mounts share a volume, the outermost folder then
+    # comes last, and its name wins in the mapping.
     uses = sorted(origin.list_uses(loaded.model["services"]), key=lambda u: -len(u.mount.source))
     return {
         origin.name_volume(loaded, use, roots): name_checkout(origin.host, use.mount.source)
@@ -425,7 +458,10 @@ def _name_checkouts(take_over: TakeOver) -> dict[str, str]:
 def _find_former_protected(
     facts: Facts, data: DataPlan, specs: compose.StackSpecs
 ) -> Mapping[str, api.ServiceSpec]:
-    """Return the last specs of the removed services that return to their data or their routes."""
+    """Return the last specs of services that were removed and are now deployed again.
+
+    Only services with existing data or with routes count, because only these can lose a protection.
+    """
     names = {group.owner for group in data.groups if group.node_id}
     names |= {name for name, spec in specs.services.items() if has_routes(spec)}
     names -= data.swarm.services.keys()
@@ -478,9 +514,10 @@ def _plan_networks(
 def _choose_node(
     facts: Facts, shared: SharedNetworks, binds: Binds, request: Request
 ) -> str | None:
-    """Return `--node`, or its default.
+    """Return the value of `--node`, or else a default node for the project, or None.
 
-    An app or a limited token gets no default, since only the leader knows which nodes it may use.
+    An app or a caller with limited rights gets no default, because only the leader knows which
+    nodes such a caller may use.
     """
     if request.node is not None or request.is_one_off or request.source is Source.APP:
         return request.node
@@ -496,7 +533,10 @@ def _is_published(facts: Facts, request: Request, image: str) -> bool:
 
 
 def plan_pull(facts: Facts, project: Project, request: Request) -> ImagePlanner:
-    """Find the images and their nodes.  A problem that only prevents a start does not stop a pull."""
+    """Return a planner that knows the project's images, and the nodes that need them.
+
+    A problem that only prevents a service from starting does not prevent the pull.
+    """
     loaded, _ = project.load(request.profiles, request.names)
     selected_names = chosen(loaded, request.names, with_dependencies=request.with_dependencies)
     swarm = facts.look_at(project.name, request.ignored_nodes)
@@ -536,9 +576,11 @@ def _check_data(
 def _check_home_owners(
     specs: compose.StackSpecs, deployed: Mapping[str, api.ServiceSpec], warn: Callable[[str], None]
 ) -> None:
-    """Refuse a `swarmd.shared-home` with a service's short name, because that shares nothing.
+    """Refuse a `swarmd.shared-home` label that has a service's short name.
 
-    A service that is deployed like this gets only a warning, since its data may be elsewhere.
+    The label needs the full name, such as `shop_db`, and otherwise keeps no services together.  A
+    service that is already deployed with such a label gets only a warning, because its data may be
+    on another node by now.
     """
     service_names = {*specs.services, *specs.left_out}
     for name, spec in specs.services.items():

@@ -1,4 +1,8 @@
-"""Plans what `swarmd up` does so that a bad deployment leaves the site up, as far as it can."""
+"""Plans the safeguards of `swarmd up`, which keep a site up if a deployment is bad.
+
+The safeguards include pulling images before tasks are replaced, and rolling a failed deployment
+back.
+"""
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -20,7 +24,7 @@ class Rollout:
     policies: Mapping[str, PullPolicy] = field(default_factory=dict)
     #: the plan's lines for the user
     lines: Sequence[str] = ()
-    #: the terms of the deployment, for `DeploymentClient`
+    #: the parameters of the deployment header, such as "atomic", for `DeploymentClient`
     terms: Sequence[str] = ()
     #: the value of `Options.resolve_image`
     resolve_image: str = "never"
@@ -42,7 +46,7 @@ def plan_rollout(
     pull: str,
     warn: Callable[[str], None],
 ) -> Rollout:
-    """Choose images and safeguards, changing nothing.  `pull` is the flag's value, or empty."""
+    """Choose images and safeguards, changing nothing.  `pull` is the value of `--pull`, or ""."""
     if not plan.swarm.has_safeguards():
         warn(
             "The managers are too old to take a failed deployment back, or to follow pull "

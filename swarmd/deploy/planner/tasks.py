@@ -1,4 +1,7 @@
-"""Plans how `swarmd up` runs a project's tasks, and which stopped servers it starts again."""
+"""Plans how `swarmd up` runs a project's tasks, and which stopped servers it starts again.
+
+A *server* is a service that is meant to keep running, unlike a one-shot task such as a migration.
+"""
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -25,11 +28,13 @@ class TaskPlan:
     swarm: Swarm
     #: the hosts that `--node` selects
     hostnames: Collection[str]
-    #: `GET /swarmd/versions`
+    #: the versions and feature levels of the swarm and its nodes, from `GET /swarmd/versions`
     versions: api.Versions
-    #: the leader's verdict on each deployed service that `up` is asked for, by name
+    #: the state of each selected service that is already deployed, as the leader reports it, by
+    #: name
     progress: Mapping[str, answers.Verdict]
-    #: for each server that has stopped, why it is not started again, or "" if it is
+    #: For each server that has stopped, the reason why `up` does not start it again.  The reason is
+    #: "" if `up` does start it.
     stopped: Mapping[str, str]
 
     @property
@@ -50,6 +55,7 @@ class TaskPlan:
         return bool(self.restarted or self._list_resumed())
 
     def _list_resumed(self) -> list[str]:
+        """Return the services that a user has stopped, and that this deployment resumes."""
         return [name for name, status in self.progress.items() if status.get("IsStopped")]
 
     def list_renamed(self, specs: compose.StackSpecs) -> set[str]:
@@ -88,14 +94,14 @@ class TaskPlan:
                 "Give a server `restart: unless-stopped`"
             )
         if len(self.swarm.nodes) > 1 and (
-            meshed := [
+            global_behind_mesh := [
                 name
                 for name, spec in services.items()
                 if name not in self.swarm.services and _is_global_behind_mesh(spec)
             ]
         ):
             yield (
-                f"a port of {self._format_names(meshed)} leads to the task of any node: to reach "
+                f"a port of {self._format_names(global_behind_mesh)} leads to the task of any node: to reach "
                 "each node's own, write the port in the long form, with `mode: host`"
             )
         # An earlier version may have deployed the same files, and an upgrade restarts nothing.

@@ -14,9 +14,10 @@ from swarmd.lib.printable import one_line
 class PendingCopies:
     """The images of a stack that only one manager has so far.
 
-    Copying them would compete with the starting tasks for the manager's bandwidth, so it begins
-    only when the caller ends the tasks' head start.  If a rollout takes long, or the command ends
-    without calling `wait`, the leader makes the copies.
+    Starting tasks fetch these images from that manager, and spare copies would compete with them
+    for its bandwidth.  So the tasks get a *head start*: the copying begins only when the caller
+    calls `end_head_start` or `wait`.  If a rollout takes long, or the command ends without calling
+    `wait`, the leader makes the copies.
     """
 
     def __init__(self, client: Client, stack: str) -> None:
@@ -51,7 +52,10 @@ class PendingCopies:
         self.end_head_start()
 
     def wait(self, messages: Messages) -> None:
-        """Wait for the copies, and say where they are.  Raises PreconditionError if that is unknown."""
+        """Wait for the copies, and tell the user which nodes have them.
+
+        Raises PreconditionError if no node is known to have one of the images.
+        """
         if not self._images:
             return
         self.end_head_start()

@@ -1,4 +1,4 @@
-"""Checks all builds, runs them, and then ships what the swarm lacks."""
+"""Checks all builds of a stack, runs them, and uploads ("ships") the layers that the swarm lacks."""
 
 import contextlib
 import importlib
@@ -190,7 +190,8 @@ class _Shipper:
             )
         if former_id and former_id != image["Id"]:
             self._replaced_ids.append(former_id)
-        self.tag(image, tag)  # keeps the cache of the builder without buildx
+        # Without buildx, the builder uses the tagged image as its cache for the next build.
+        self.tag(image, tag)
         if (image["Os"], image["Architecture"]) != ("linux", architecture):
             raise recipe.at.refusal(
                 f"the image is for {image['Os']}/{image['Architecture']}, and the nodes need "
@@ -199,7 +200,7 @@ class _Shipper:
         return image
 
     def tag(self, image: Json, name: str) -> None:
-        """Give a built image another name on this machine, unless it has that."""
+        """Give a built image another tag on this machine, unless it already has that tag."""
         if {name, f"{name}:latest"}.isdisjoint(image.get("RepoTags") or ()):
             self.docker.tag(image["Id"], name)
             self._has_new_image = True
@@ -233,7 +234,7 @@ class _Shipper:
             ) from error
         sent = f"{len(layers) - known_count} of {len(layers)} layers, {_format_size(size)}"
         where = f"kept on {', '.join(answer['Nodes'])}" if answer["Nodes"] else "not copied yet"
-        if copies and answer.get("NeedsCopies"):  # a manager before 0.4 has made them
+        if copies and answer.get("NeedsCopies"):  # a manager before 0.4 copies at once
             copies.add(service, name)
             where = "copies follow" if has_new_layers else ""
         details = filter(None, (sent if has_new_layers else "no new layer", where))
@@ -247,7 +248,8 @@ class _Shipper:
         """Return the missing layers; or say why the whole image must be saved, and return None."""
         if not layers[known_count:]:
             return []
-        reason = "this stack has shipped none of its layers"  # a push would only add a compression
+        # If all layers are needed, a push has no advantage over `docker save`, and compresses too.
+        reason = "this stack has shipped none of its layers"
         if known_count:
             from swarmd.deploy.ship.push import fetch_layers  # noqa: PLC0415 - slow to import
 
@@ -302,7 +304,10 @@ class _Shipper:
     def _save(
         self, image: Json, file: Path, cleanup: contextlib.ExitStack
     ) -> Iterator[bytes] | None:
-        """Return the output of `docker save` if it can be sent as it arrives, or else write it."""
+        """Run `docker save`, and return its output if that can be uploaded as it arrives.
+
+        Otherwise write the output to `file`, and return None.
+        """
         chunks = cleanup.enter_context(contextlib.closing(self.docker.read_saved(image["Id"])))
         start = next(chunks, b"")
         whole = itertools.chain([start], chunks)

@@ -1,4 +1,9 @@
-"""Has a node copy and stop an installation of Docker Compose, and brings it back after a failure."""
+"""Replaces a project's containers of Docker Compose by a stack, or restores them on failure.
+
+The node that runs Compose's containers (the *installation*) gets an *order*, which names the phase
+to reach.  The node copies the data, stops the containers, and copies the last changes.  Then the
+stack is deployed.
+"""
 
 import contextlib
 from collections.abc import Iterator
@@ -61,7 +66,8 @@ class Switch:
         self._origin = plan.origin
         self._order = plan.make_order()
         self._status = Status(phase=Phase.NONE)
-        #: Whether the leader sends the node's orders.  Before 0.5, it leaves that to the client.
+        #: Whether the leader runs the take-over, and sends the orders to the node.  With a leader
+        #: before 0.5, or when an interrupted take-over is resumed, this client does that.
         self.is_led = plan.is_led and not plan.is_resumed
         self._node_query = {"node": plan.origin.node_id}
         self._texts = {
@@ -78,14 +84,17 @@ class Switch:
 
     @contextlib.contextmanager
     def guard(self) -> Iterator[None]:
-        """Hand the data over.  The block deploys the stack, calls `mark_deployed`, and waits."""
+        """Copy the data and stop Compose, and then run the block inside `recovering`.
+
+        The block must deploy the stack, call `mark_deployed`, and wait for the deployment.
+        """
         self.is_led = False
         with self.recovering():
             self._hand_over()
             yield
 
     def deploy(self, commit: Commit, write: Write, data: DataPlan) -> Deployment:
-        """Hand the data over, and make the writes.  Call it within `recovering`."""
+        """Copy the data, stop Compose, and make the writes.  Call this inside `recovering`."""
         self._order = self._plan.make_order()
         if not self.is_led:
             self._hand_over()
@@ -111,7 +120,7 @@ class Switch:
         body = {"Order": msgspec.to_builtins(self._order), "Homes": self._plan.list_homes(data)}
         deployment = {**commit.build_body(planned, warnings), "Premises": None}
         sender = DeploymentClient(commit.host, commit.terms)
-        is_whole = True
+        has_sent_writes = True
         self._may_leader_be_working = True
         try:
             self._answer = sender.post(
@@ -123,12 +132,12 @@ class Switch:
                 raise
             self._messages.warn(TOO_LARGE_WARNING)
             self._answer = self._client.post(self._watch.path, body, self._node_query)
-            is_whole = False
+            has_sent_writes = False
         if (report := self._await_leader()).error:
             raise PreconditionError(
                 one_line(f"the take-over failed on {report.host}: {report.error}")
             )
-        if not is_whole:
+        if not has_sent_writes:
             return None
         return Deployment(
             stack=commit.stack, service_ids=service_ids, revision=self._watch.revision
@@ -163,7 +172,7 @@ class Switch:
         self._report(str(Advice(remark, [advise_handing_back(self._origin.stack, "go back")])))
 
     def mark_deployed(self) -> None:
-        """Tell the node that all services are sent."""
+        """Tell the node that all services of the stack have been written."""
         self._advance_to(Phase.DEPLOYED)
 
     def _report(self, text: str) -> None:
@@ -185,7 +194,8 @@ class Switch:
         deadline = Deadline(_STEP_TIMEOUT_S)
         next_report = Deadline(_PROGRESS_INTERVAL_S)
         shown_bytes = 0  # a node before 0.5 counts each pass anew
-        while (status := self._send_order(goal)).phase is not goal:  # the node delays its answer
+        # The loop needs no pause, because the node delays each answer.
+        while (status := self._send_order(goal)).phase is not goal:
             if status.error and goal is not Phase.REVERTED:
                 text = f"the take-over failed on {self._origin.host}: {status.error}"
                 raise PreconditionError(one_line(text))
@@ -253,7 +263,7 @@ class Switch:
     def _revert(self, *, was_committed: bool) -> None:
         """Have the node go back to Compose, and tell the leader if the data was already handed over.
 
-        Otherwise a rollback would start the failed stack without its data.
+        If the leader were not told, a rollback would start the failed stack without its data.
         """
         self._advance_to(Phase.REVERTED)
         if was_committed and self._answer:
@@ -266,8 +276,8 @@ class Switch:
             return False
         if self._send_order(self._status.phase).has_started:  # the leader may not know yet
             return False
-        # A task may start at any moment, and once it is removed we could not tell that it had.  So
-        # stop the tasks first, and ask the node again.
+        # A task may start at any moment, and after its removal nothing would show that it had
+        # started.  So stop the tasks first, and then ask the node again.
         if not self._stop_tasks() or self._send_order(self._status.phase).has_started:
             self._post_to_services("start")
             return False
