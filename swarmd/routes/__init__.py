@@ -2,11 +2,11 @@
 
 Every node that answers routes serves the same table, and only the leader computes it.  The table
 follows from the store, so a new leader arrives at the same routes.  A route whose protection
-cannot be set up is closed rather than served without it.  The leader's `feed` publishes the table,
-and each node's `loop` applies it to the proxy.
+cannot be set up is *closed*: it answers 503, rather than being served unprotected.  The leader's
+`feed` publishes the table, and each node's `loop` applies it to the proxy.
 
 The table holds private keys, so the nodes fetch it with a call of its own.  The addresses of the
-tasks arrive separately, with the data plane.
+tasks arrive separately, in the `DataPlane`, which is the network configuration of a node.
 
 A module marked (pure) does no I/O.
 

@@ -1,4 +1,7 @@
-"""The Acme port of production.  The library blocks, so it is imported and run in a thread."""
+"""Implements the `Acme` interface, which orders certificates from a CA.
+
+The `acme` library blocks, so it is imported and run in a thread.
+"""
 
 import asyncio
 import secrets

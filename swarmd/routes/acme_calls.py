@@ -1,4 +1,7 @@
-"""The calls of the Acme port, by the `acme` library.  They block."""
+"""Makes the requests to an ACME CA, with the `acme` library.
+
+These functions block, so `routes.acme` runs them in a thread.
+"""
 
 import contextlib
 import logging

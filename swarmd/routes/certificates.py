@@ -1,6 +1,8 @@
 """Decides which hosts get a certificate by ACME, and when.
 
-The stored records hold all that a new leader needs to continue.
+The store has one `Certificate` record for each ordered name, and one for the ACME account.  These
+records hold all that a new leader needs to continue.  A `Wish` holds the operator's ACME settings.
+A *pause* is the time after a failure during which the CA is not asked again.
 """
 
 import re
@@ -30,9 +32,10 @@ from swarmd.store.view import View
 from swarmd.wire.packed import pack, unpack
 from swarmd.wire.times import rfc3339
 
-#: The host of the account's record.
+#: The `host` of the record that holds the ACME account instead of a certificate.
 ACCOUNT = ""
-#: Let's Encrypt issues five certificates a week for one name, so an unused one stays that long.
+#: How long an unused certificate is kept.  Let's Encrypt issues only five certificates a week for
+#: one name, so a host that returns should find its old one.
 KEEP_UNUSED: Timestamp = 7 * 24 * HOUR
 #: The first and the longest pause after the CA has refused a host.  The CA allows five failures an
 #: hour.
@@ -69,6 +72,7 @@ class Wish(msgspec.Struct, frozen=True, kw_only=True):
 
     #: The account, without its key and URL.
     account: Account
+    #: Whether swarmd tests the HTTP-01 challenge itself before it orders a certificate.
     checks: bool = True
     dns: DnsSettings = DnsSettings()
 
@@ -76,7 +80,7 @@ class Wish(msgspec.Struct, frozen=True, kw_only=True):
     def digest(self) -> str:
         """A hash of the settings.
 
-        A pause ends when it changes, because the operator may have mended the cause.
+        A pause ends when this hash changes, because the operator may have fixed the failure's cause.
         """
         return blake2b(pack(self), digest_size=8).hexdigest()
 
@@ -93,7 +97,10 @@ class Wish(msgspec.Struct, frozen=True, kw_only=True):
         return host if self.dns.find_domain(host) in ("", host) else wildcard_for(host)
 
     def covers(self, host: str) -> bool:
-        """Whether this CA can verify the name.  Only a private CA verifies a private name."""
+        """Whether the configured CA can issue a certificate for the host.
+
+        A wildcard needs DNS-01, and a private name such as `app.internal` needs a private CA.
+        """
         if host.startswith("*") and not self.uses_dns(host):
             return False
         if host.rpartition(".")[2] == "localhost":
@@ -200,7 +207,8 @@ def sealed(crypto: Crypto, record: Certificate, keys: Keys, random: bytes) -> Ce
 def account_of(records: Records, wish: Wish) -> Certificate | None:
     """Return the account's record, or None if it does not match the settings.
 
-    The directory must match, and so must the binding or, without a binding, the email address.
+    The CA's directory URL must match.  If the settings have an external account binding, its id
+    must match too; otherwise the email address must.
 
     A CA may accept an external account binding only once, so an account that has a binding is kept
     when the email address changes.
@@ -237,8 +245,9 @@ def renewal(record: Certificate, account: Certificate, hint: Timestamp | None = 
         record.issued_at + lifetime * 2 // 3 if hint is None else min(hint, record.expires_at)
     )
     if lifetime > 24 * HOUR:
-        # Renewals of one hour share their reloads of the proxies.  Each account has its own moment
-        # in the hour, because CAs are busiest at its start.
+        # Move the renewal back to a fixed moment of the hour, so that all renewals of that hour
+        # share one reload of the proxies.  Each account has its own moment, because CAs are busiest
+        # on the hour.
         offset = int.from_bytes(blake2b(account.thumbprint.encode(), digest_size=8).digest())
         renew_at -= (renew_at - offset) % HOUR
     # A wrong hint or a tiny lifetime must not cause an endless series of orders.
@@ -249,7 +258,7 @@ def renewal(record: Certificate, account: Certificate, hint: Timestamp | None = 
 def failed(record: Certificate, wish: Wish, error: AcmeError, now: Timestamp) -> Certificate:
     """Return a host's record after a failure.
 
-    While the CA is down, only the account counts failures.
+    If the CA is down, the failure is counted in the account's record, and not in the host's.
     """
     if error.is_down:
         return _pause_until(record, wish, str(error), now)

@@ -1,7 +1,8 @@
-"""The queries of the DnsZones port, by dnspython.  They block.
+"""Makes the DNS queries for the `DnsZones` interface, with dnspython.  The functions block.
 
-A resolver only finds a zone and its servers.  It is never asked for a challenge's name: it would
-remember the record's absence, and a private CA may use the same resolver.
+A recursive resolver is used only to find a zone and its name servers.  The resolver is never asked
+for a challenge's TXT record: it would cache the record's absence, and a private CA may use the same
+resolver.
 """
 
 import contextlib

@@ -1,7 +1,7 @@
-"""The DnsZones port of production.
+"""Implements the `DnsZones` interface, which changes and looks up the TXT records for DNS-01.
 
-Providers are called in a process of their own.  So the daemon never loads dns-lexicon, logs nothing
-that it prints, and can end a call that hangs.  The credentials travel in a memory file.
+DNS providers are called in a separate process.  So the daemon never loads dns-lexicon, logs nothing
+that this library prints, and can end a call that hangs.  The credentials travel in a memory file.
 """
 
 import asyncio

@@ -1,8 +1,11 @@
 """Decides which tasks get no requests for a while, because they fail while their peers succeed.
 
-The proxies put the servers of these tasks into maintenance.  HAProxy's `observe layer7` cannot take
-the decision: it compares no server with another, so one client's bad requests would mark them all
-down.  And on a quiet site, a single proxy sees too few requests.
+Such a task is *ejected*, and its *peers* are comparable tasks of the same service.  A *reading* is
+one poll of the proxies' counters, and a `Tally` counts requests and errors.
+
+The proxies put the servers of ejected tasks into maintenance.  HAProxy's `observe layer7` cannot
+take the decision: it compares no server with another, so one client's bad requests would mark all
+servers down.  And on a quiet site, a single proxy sees too few requests.
 """
 
 from collections.abc import Callable, Collection, Mapping, Sequence
@@ -18,7 +21,8 @@ from swarmd.routes.windows import RECENT, Step, Windows
 
 #: How long a task's first ejection lasts, its second, and all later ones.
 _DURATIONS = (30 * SECOND, 60 * SECOND, 90 * SECOND)
-#: For this long after a task's return, less evidence suffices to eject it again.
+#: The probation: for this long after an ejection has ended, less evidence suffices to eject the
+#: task again.
 _PROBATION = 120 * SECOND
 #: The evidence for a first ejection: the minimum number of errors, of readings with errors, and of
 #: standard deviations between the task and its peers.
@@ -83,21 +87,27 @@ class Ejections:
             if task_id in groups and ejection.began_at <= now < ejection.ends_at + _PROBATION
         }
         ejected = {task_id for task_id, ejection in ejections.items() if ejection.ends_at > now}
-        latest = self._windows.sum_by_task(service_id, now - 1)  # only this reading
+        latest_tallies = self._windows.sum_by_task(service_id, now - 1)  # only this reading
         suspects = [
             key
             for key in groups
-            if key in latest and key not in ejected and is_suspect(latest[key])
+            if key in latest_tallies and key not in ejected and is_suspect(latest_tallies[key])
         ]
-        # Judge only the worst suspect in each reading, so that a large service that fails
-        # everywhere costs little.
-        task_id = max(suspects, key=lambda key: _count_failed_or_waiting(latest[key]), default=None)
+        # Judge only the worst suspect in each reading.  That keeps the work small when all tasks of
+        # a large service fail.
+        task_id = max(
+            suspects, key=lambda key: _count_failed_or_waiting(latest_tallies[key]), default=None
+        )
         if task_id and len(ejected) < len(groups) // 2:
             group = {key for key in groups if groups[key] == groups[task_id]}
             peers = group - {task_id, *ejected}
-            new = self._judge(service_id, task_id, peers, ejections.get(task_id), timeout_s)
-            if new and (not is_sticky or new.errors >= _MIN_STICKY_SHARE * new.requests):
-                ejections[task_id] = new
+            new_ejection = self._judge(
+                service_id, task_id, peers, ejections.get(task_id), timeout_s
+            )
+            if new_ejection and (
+                not is_sticky or new_ejection.errors >= _MIN_STICKY_SHARE * new_ejection.requests
+            ):
+                ejections[task_id] = new_ejection
         if ejections:
             self.current[service_id] = ejections
 
@@ -150,7 +160,8 @@ class Ejections:
 def remove_ejected(tasks: Tasks, is_ejected: Callable[[str], bool]) -> Tasks:
     """Return the tasks without the ejected ones.
 
-    At least half of the regular tasks stay, because peers may have left since the leader decided.
+    At least half of the tasks that are not canaries stay, because other tasks may have stopped
+    since the leader decided.
     """
     regular = [address for address, share in tasks.items() if share is None]
     ejected = set(sorted(filter(is_ejected, regular))[: len(regular) // 2])

@@ -1,7 +1,9 @@
 """The leader gives the table of routes to the nodes that answer them.
 
-A node sends the digest of the table that it has, and gets an answer when the table changes.  Only
-nodes whose data plane has a routed service ask, so a swarm without routes computes nothing.
+A node sends the digest of the table that it has, and gets an answer when the table changes.  A node
+asks only if its network configuration has a service with a route, so a swarm without routes
+computes nothing.  A service *claims* port 80 or 443 on a node if it publishes that port and may run
+there.
 """
 
 import asyncio
@@ -85,8 +87,8 @@ class RouteFeed:
         #: The certificates from the swarm's CA, by host.  A new leader issues its own.
         self._issued: dict[str, str] = {}
         self._renew_at: Timestamp = 0
-        #: The ACME records and the time at which they were read.  They are read only on request, so
-        #: that several new certificates share one reload.
+        #: The ACME records and the time at which they were read.  They are read again only by
+        #: `take_certificates`, so that several new certificates share one reload of the proxies.
         self._acme_snapshot: tuple[Records, Timestamp] | None = None
 
     @contextlib.contextmanager
@@ -100,7 +102,10 @@ class RouteFeed:
             unwatch()
 
     async def answer(self, peer: Peer, digest: bytes) -> bytes:
-        """Return the packed `Published` once its digest differs, or b"" after `POLL_S`."""
+        """Return the packed `Published` as soon as its digest differs from the node's `digest`.
+
+        Return b"" if the table has not changed within `POLL_S`.
+        """
         ends_at = asyncio.get_running_loop().time() + POLL_S
         while True:
             await self.refresh()
@@ -118,10 +123,10 @@ class RouteFeed:
             return b""
 
     def _select_for(self, node_id: NodeID) -> Published:
-        """Return what one node gets.
+        """Return the table for one node, with the ports that services claim on that node.
 
-        The ports that services claim on the node go into a suffix of its digest, so a change of
-        those ports sends nothing to the other nodes.
+        Those ports are hashed into a suffix of the node's digest, so a change of the ports sends
+        nothing to the other nodes.
         """
         if node_id not in self.node_ids:
             return Published()
@@ -184,14 +189,17 @@ class RouteFeed:
             certificates = tuple(
                 [await self._choose_certificate(host, routes, records, wish, ca) for host in hosts]
             )
-            by_http = [host for host in hosts_of(routes) if wish and not wish.uses_dns(host)]
+            http_hosts = [host for host in hosts_of(routes) if wish and not wish.uses_dns(host)]
             account = account_of(records, wish) if wish else None
-            if wish and account and (due_hosts := tuple(due(by_http, records, wish, read_at))):
+            if wish and account and (due_hosts := tuple(due(http_hosts, records, wish, read_at))):
                 thumbprint = account.thumbprint
                 table = msgspec.structs.replace(table, challenged=due_hosts, thumbprint=thumbprint)
-            default = await self._issue(_DEFAULT_HOST, ca)
+            default_certificate = await self._issue(_DEFAULT_HOST, ca)
             table = msgspec.structs.replace(
-                table, routes=served, certificates=certificates, default_certificate=default
+                table,
+                routes=served,
+                certificates=certificates,
+                default_certificate=default_certificate,
             )
         self.node_ids = nodes
         self._claimed = _find_claimed_ports(view)

@@ -1,6 +1,10 @@
-"""Keeps this node's proxy in line with the leader's table and the data plane's backends.
+"""Starts, configures and supervises this node's HTTP proxy.
 
-Until a leader has told it otherwise, a node leaves a running proxy as it is.
+The proxy follows two inputs.  The *table* has the routes and certificates, and comes from the
+leader.  The *plane* (a `DataPlane`) is this node's network configuration, and has the addresses of
+the tasks, which the proxy calls *servers*.  A *round* is one pass that applies both to the proxy.
+
+Until a leader has sent a table, a node leaves a running proxy as it is.
 """
 
 import asyncio
@@ -73,11 +77,14 @@ class ProxyLoop:
         self._proxy = proxy
         self._kernel = kernel
         self._links = links
+        #: Wakes `_run_rounds` for another round.
         self._bell = Bell()
+        #: Makes `poll` cancel its call to the leader, and start a new one.
         self._poll_bell = Bell()
+        #: Lets `settled` wait until a round has applied the newest task addresses.
         self._settled = Settled()
-        #: `_follow_tasks` has a bell of its own, so that it does not consume the rings meant for
-        #: the next round.
+        #: Wakes `_follow_tasks`.  It is separate from `_bell`, so that `_follow_tasks` does not
+        #: consume a wake-up that is meant for the next round.
         self._tasks_bell = Bell()
         self._leader = ""
         #: True once `run` and `poll` have had work.  Most swarms have no route.
@@ -100,7 +107,8 @@ class ProxyLoop:
         self._serving: Serving | None = None
         #: The routes and certificates that the proxy refuses, each with the reason.
         self._refused: dict[TableItem, str] = {}
-        #: The identity of the program that has refused them.
+        #: The identity of the proxy program that refused the items in `_refused`.  After an upgrade
+        #: of the program, they are tried again.
         self._refused_by = ""
         self._failed_start: _FailedStart | None = None
         self._problem = ""
@@ -108,14 +116,15 @@ class ProxyLoop:
         self._hang_times: list[Seconds] = []
         #: For each port that the proxy cannot have: why, and how to free it.
         self._blocked_ports: dict[int, str] = {}
-        #: The same text for each port that the proxy may keep only until its service needs it.
+        #: The same for each port that a service without replicas publishes.  The proxy keeps such a
+        #: port only until that service needs it.
         self._borrowed_ports: dict[int, str] = {}
         self._program_warnings: Sequence[str] = ()
         self._table_warnings: Sequence[str] = ()
         self.traffic = TrafficMeter(proxy, lambda: self._routes)
         self._counts = SharedReading(self._read_counts)
-        #: Readings are shared, because each pauses all threads of the proxy, and any node may ask
-        #: for one.
+        #: Concurrent callers share one query of the busy addresses, because each query pauses all
+        #: threads of the proxy, and any node may ask for one.
         self._busy_addresses = SharedReading(self._proxy.list_busy_addresses)
         #: The handlers of the managers' calls, by method.
         self.handlers = {
@@ -132,7 +141,7 @@ class ProxyLoop:
         self._poll_bell.ring()
 
     def follow(self, plane: DataPlane) -> None:
-        """Take the newest data plane, without the backends that no longer serve."""
+        """Apply the newest network configuration, which lacks the tasks that no longer serve."""
         before, after = changed_services(self._plane or DataPlane(), plane)
         old_servers = _servers_in(before)
         new_servers = _servers_in(after)
@@ -141,10 +150,10 @@ class ProxyLoop:
         if self._table.trusted and self._plane and has_new_sources(self._plane, plane):
             self._tasks_bell.ring()
             self._bell.ring()
-        is_first = self._plane is None
+        is_first_plane = self._plane is None
         self._plane = plane
-        is_same = old_servers == new_servers and _versions_in(before) == versions
-        if is_same and not (is_first and self._proxy.may_run()):
+        has_same_servers = old_servers == new_servers and _versions_in(before) == versions
+        if has_same_servers and not (is_first_plane and self._proxy.may_run()):
             return
         self.is_needed = True
         had_routes = bool(self._servers)
@@ -175,14 +184,14 @@ class ProxyLoop:
         )
 
     def set_draining(self, *, is_draining: bool) -> None:
-        """Let the health path fail, or pass again.  Routes are answered either way."""
+        """Make the proxy's health check fail while draining.  Routes are answered either way."""
         self._proxy.set_draining(is_draining=is_draining)
         if is_draining != self.is_draining:
             self.is_draining = is_draining
             self._bell.ring()
 
     def close_kept_connections(self) -> None:
-        """Restart the proxy, so that each open connection is closed after its next answer."""
+        """Restart the proxy, so that each keep-alive connection is closed after its next response."""
         self._wants_restart = True
         self._bell.ring()
 
@@ -216,7 +225,11 @@ class ProxyLoop:
 
     @property
     def is_answering(self) -> bool | None:
-        """Whether clients get the routes here, or there are none.  None until that is known."""
+        """Whether this node serves the routes.
+
+        It is also True if there are no routes, and None until the first round has examined the
+        proxy.
+        """
         if self._plane is not None and not self._servers:
             return True
         if self._proxy.is_stalled():
@@ -294,7 +307,7 @@ class ProxyLoop:
         try:
             await self.traffic.read()
             counts_by_route = await self._proxy.counts(self._routes)
-        except OSError:  # `run` reports that
+        except OSError:  # `run` reports a failing proxy
             return {}
         return {
             address: (counts.requests, counts.errors)
@@ -309,14 +322,14 @@ class ProxyLoop:
         """Return the counters for these services' tasks, or none if the proxy does not answer."""
         try:
             return await self._proxy.samples(services)
-        except OSError:  # `run` reports that
+        except OSError:  # `run` reports a failing proxy
             return ()
 
     async def list_busy_addresses(self) -> set[str]:
         """Return the addresses of tasks with open requests, or none if the proxy does not answer."""
         try:
             return await self._busy_addresses.read() if self.is_needed else set()
-        except OSError:  # `run` reports that
+        except OSError:  # `run` reports a failing proxy
             return set()
 
     async def requests(self) -> Mapping[ServiceID, int]:
@@ -336,13 +349,13 @@ class ProxyLoop:
 
         Raises OSError.
         """
-        asleep = [
+        routes_without_tasks = [
             route
             for route in self._routes
             if route.waits and not self._servers.get(route.service_id)
         ]
         totals: Counter[ServiceID] = Counter()
-        for (service_id, _), counts in (await self._proxy.counts(asleep)).items():
+        for (service_id, _), counts in (await self._proxy.counts(routes_without_tasks)).items():
             totals[ServiceID(service_id)] += counts.retries
         return totals
 
@@ -386,7 +399,7 @@ class ProxyLoop:
                 await asyncio.sleep(AGAIN_S)
 
     async def run(self) -> None:
-        """Supervise the proxy until cancelled; it goes on serving afterwards."""
+        """Supervise the proxy until cancelled.  The proxy goes on serving after that."""
         async with asyncio.TaskGroup() as group:
             group.create_task(self._watch_for_hangs())
             await self._run_rounds()
@@ -439,7 +452,7 @@ class ProxyLoop:
         self._serving = await self._proxy.serving()
         self._has_looked = True
         await self._update_trusted()
-        has_room = await self._proxy.set_servers(self.traffic.remove_ejected(servers))
+        do_servers_fit = await self._proxy.set_servers(self.traffic.remove_ejected(servers))
         self._settled.end(round_number)
         if published is None:
             return
@@ -452,7 +465,7 @@ class ProxyLoop:
         digest = f"{__version__} {published.table_digest}"
         wanted = Serving(digest, ports, bool(self._refused), self._find_source_address())
         now = asyncio.get_running_loop().time()
-        needs_start = wanted != self._serving or not has_room or self._wants_restart
+        needs_start = wanted != self._serving or not do_servers_fit or self._wants_restart
         if needs_start and wanted.ports:
             failed = self._failed_start
             if failed and failed.serving == wanted and now < failed.retry_at:
@@ -473,8 +486,11 @@ class ProxyLoop:
         """
         plane = self._plane or DataPlane()
         addresses = plane.ingress.node_addresses(plane.node_id) if plane.ingress else ()
-        last = self._serving.source_address if self._serving else ""
-        return next((address for address in addresses if ":" not in address), last or "127.0.0.1")
+        previous_address = self._serving.source_address if self._serving else ""
+        return next(
+            (address for address in addresses if ":" not in address),
+            previous_address or "127.0.0.1",
+        )
 
     async def _start_while_following(self, table: ProxyTable, wanted: Serving) -> None:
         """Start the proxy, and keep its servers up to date during the seconds that this may take."""
@@ -483,7 +499,7 @@ class ProxyLoop:
             following = group.create_task(self._follow_tasks())
             try:
                 await self._start(table, wanted)
-            except (OSError, ProgramError) as error:  # the group would wrap it
+            except (OSError, ProgramError) as error:  # avoid the group's ExceptionGroup
                 failure = error
             following.cancel()
         if failure:
@@ -522,8 +538,8 @@ class ProxyLoop:
     async def _find_obstacle(self, port: int, claimed: Mapping[int, str]) -> str:
         """Return why the proxy cannot have the port, or "" if it can.
 
-        A service's claim counts even if the proxy already has the port.  Other programs count only
-        if it does not.
+        A service that publishes the port is an obstacle even if the proxy already listens on it.
+        Other programs are looked for only if the proxy does not have the port yet.
         """
         if publisher := self._find_mesh_publisher(port):
             return f"service {publisher} publishes it. Free the port"
@@ -572,6 +588,7 @@ class ProxyLoop:
 
 
 def _servers_in(plane: DataPlane) -> dict[str, Tasks]:
+    """Map each routed service's id to its tasks' IPv4 addresses, each with its canary share."""
     return {
         service.id: {
             address: backend.canary_share
@@ -586,6 +603,7 @@ def _servers_in(plane: DataPlane) -> dict[str, Tasks]:
 
 
 def _versions_in(plane: DataPlane) -> dict[str, dict[str, int]]:
+    """Map each routed service's id to its tasks' addresses, each with its spec version."""
     return {
         service.id: {
             address: backend.version

@@ -1,4 +1,7 @@
-"""A node's record of what the clients of its proxy got: sums for the leader, and the last failures."""
+"""Records, on one node, the responses that the clients of its proxy got.
+
+The leader polls the sums, and `swarmd route logs` shows the last failed requests.
+"""
 
 import asyncio
 import contextlib

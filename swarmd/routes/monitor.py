@@ -1,4 +1,8 @@
-"""The leader's loop that reads what clients got from the proxies, and tells them whom to eject."""
+"""The leader's loop that polls the proxies' counters, and tells the proxies which tasks to eject.
+
+One such poll is a *reading*.  An *ejected* task gets no requests for a while, because it fails
+while the other tasks of its service succeed.
+"""
 
 import asyncio
 from collections.abc import Mapping, Sequence

@@ -1,7 +1,10 @@
 """The leader's loop that orders and renews the certificates of routes by ACME.
 
 An order is stored before the CA may issue its certificate, so a new leader finishes the same order.
-The proxies get new certificates between two rounds, so one reload serves many.
+A *round* is one pass of the loop.  The proxies get new certificates only between two rounds, so
+that one reload serves many certificates.
+
+A `Wish` holds the operator's ACME settings.  A *hint* is the time of renewal that the CA suggests.
 """
 
 import asyncio
@@ -47,7 +50,8 @@ _MAX_PARALLEL_ORDERS = 5
 _ROUND_PAUSE_S: Seconds = 1.0
 #: How long the loop waits for all proxies to answer a challenge.  A firewall may hide some.
 _PROXIES_TIMEOUT_S: Seconds = 20.0
-#: One address of a name server may stand for many machines, and the CA may reach a slower one.
+#: The wait before the CA is asked to check a DNS-01 challenge.  One address of a name server may
+#: stand for many machines, and the CA may reach one that gets the TXT record later.
 _ANYCAST_LAG_S: Seconds = 10.0
 #: The first and the longest pause before a name is checked again.  A check costs the CA nothing.
 _RECHECK_PAUSES = 5 * SECOND, 300 * SECOND
@@ -82,6 +86,7 @@ class Ordering:
         self._acme = ports.acme
         self._crypto = ports.crypto
         self._random = ports.random
+        #: Wakes `run` for another round.
         self._bell = Bell()
         #: True once there is work, which `on_need` announces.  Most swarms never have any.
         self.is_needed = False
@@ -89,7 +94,7 @@ class Ordering:
         self._challenges = DnsChallenges(store, ports.acme, self._put)
         #: Maps the name of each certificate to the id of its oldest service.
         self._hosts: Mapping[str, str] = {}
-        #: The hosts that the CA could not verify yet.
+        #: The hosts that are not ready for an order yet, each with the time of its next check.
         self._checks: dict[str, _Recheck] = {}
         #: When to ask for the CA's hint again, by record id.
         self._next_hint_at: dict[str, Timestamp] = {}
@@ -106,8 +111,12 @@ class Ordering:
 
     def _on_change(self, touched: Sequence[Touched] | None) -> None:
         view = self._store.glance()
-        is_on = view.certificates() or (view.cluster and view.cluster.spec.labels.get(ACME_EMAIL))
-        if is_on and (touched is None or any(change.kind in _WATCHED_KINDS for change in touched)):
+        is_acme_in_use = view.certificates() or (
+            view.cluster and view.cluster.spec.labels.get(ACME_EMAIL)
+        )
+        if is_acme_in_use and (
+            touched is None or any(change.kind in _WATCHED_KINDS for change in touched)
+        ):
             if not self.is_needed:
                 self.is_needed = True
                 self._on_need()
@@ -131,9 +140,9 @@ class Ordering:
         view = self._store.view()
         now = self._store.now()
         wish, _ = certificates.wish_of(view, self._crypto)
-        served = certificates.hosts_of(all_routes(view, self._crypto))
-        self._hosts = certificates.names_to_order(served, wish)
-        for old, new in certificates.tidied(view, served, wish, now):
+        served_hosts = certificates.hosts_of(all_routes(view, self._crypto))
+        self._hosts = certificates.names_to_order(served_hosts, wish)
+        for old, new in certificates.tidied(view, served_hosts, wish, now):
             await self._put(old, new)
         if wish != self._wish:
             self._wish = wish
@@ -143,7 +152,7 @@ class Ordering:
         account = await self._ensure_account(wish) if wish and hosts else None
         records = records_of(self._store.view())
         now = self._store.now()
-        self._publish()  # with the challenges of all that are due by `now`
+        self._publish()  # the table includes the challenges of all hosts that are due by `now`
         if wish is None or account is None:
             return now + HOUR
         self._checks = {host: check for host, check in self._checks.items() if host in self._hosts}
@@ -151,17 +160,19 @@ class Ordering:
         paused_until = certificates.paused_until(account, wish)
         if paused_until > now:
             return min(paused_until, now + HOUR)
-        begun = {host for host, record in records.items() if record.url}
-        due = (host for host in hosts if attempt_times[host] <= now)
+        hosts_with_order = {host for host, record in records.items() if record.url}
+        due_hosts = (host for host in hosts if attempt_times[host] <= now)
         # Orders that have begun come first, and then the hosts that have been due the longest.
-        queue = sorted(due, key=lambda host: (host not in begun, attempt_times[host]))
+        queue = sorted(
+            due_hosts, key=lambda host: (host not in hosts_with_order, attempt_times[host])
+        )
         if batch := queue[:BATCH]:
             await self._order_all(batch, wish, account.thumbprint)
             return now
-        serving = [
+        current_certificates = [
             records[name] for name in hosts if certificates.due_at(records.get(name), wish) > now
         ]
-        next_hint_at = await self._ask_hints(serving, wish, account)
+        next_hint_at = await self._ask_hints(current_certificates, wish, account)
         return min(now + HOUR, next_hint_at, *attempt_times.values())
 
     async def _remove_txt_records(self) -> Timestamp:
@@ -198,14 +209,16 @@ class Ordering:
     # ---- orders
 
     async def _order_all(self, hosts: Sequence[str], wish: Wish, thumbprint: str) -> None:
-        by_http = [host for host in hosts if not wish.uses_dns(host)]
+        http_hosts = [host for host in hosts if not wish.uses_dns(host)]
         await self._await_proxies(
-            [host for host in by_http if host not in self._checks], thumbprint
+            [host for host in http_hosts if host not in self._checks], thumbprint
         )
         async with asyncio.TaskGroup() as group:
-            checked = by_http if wish.checks else ()
-            checks = {host: group.create_task(self._check(host, thumbprint)) for host in checked}
-        begun: dict[str, Account] = {}
+            hosts_to_check = http_hosts if wish.checks else ()
+            checks = {
+                host: group.create_task(self._check(host, thumbprint)) for host in hosts_to_check
+            }
+        accounts_by_begun_host: dict[str, Account] = {}
         for host in hosts:
             view = self._store.view()
             current_wish, _ = certificates.wish_of(view, self._crypto)
@@ -215,18 +228,22 @@ class Ordering:
                 await self._postpone(host, f"{problem}. {_POINT_HERE}")
             elif certificates.paused_until(self._get_record(ACCOUNT), wish) <= self._store.now():
                 try:
-                    begun[host] = await convert_bugs(self._begin(host, wish), AcmeError, SwarmError)
+                    accounts_by_begun_host[host] = await convert_bugs(
+                        self._begin(host, wish), AcmeError, SwarmError
+                    )
                     self._checks.pop(host, None)
-                except NameInUseError:  # no failure, so the pause does not grow
+                except NameInUseError:  # this is not a failure, so the pause does not grow
                     self._checks[host] = _Recheck(self._store.now() + _NAME_IN_USE_PAUSE)
                 except NotReadyError as error:
                     await self._postpone(host, str(error))
                 except AcmeError as error:
                     self._checks.pop(host, None)
                     await self._record_outcome({host: error}, wish)
-            if len(begun) == _MAX_PARALLEL_ORDERS or (begun and host == hosts[-1]):
-                await self._finish_all(begun, wish)
-                begun = {}
+            if len(accounts_by_begun_host) == _MAX_PARALLEL_ORDERS or (
+                accounts_by_begun_host and host == hosts[-1]
+            ):
+                await self._finish_all(accounts_by_begun_host, wish)
+                accounts_by_begun_host = {}
 
     async def _check(self, host: str, thumbprint: str, address: str = "") -> str:
         """Return why the host's HTTP-01 challenge would fail, or "" if the swarm answers it."""
@@ -266,24 +283,30 @@ class Ordering:
     async def _record_outcome(self, errors: Mapping[str, AcmeError], wish: Wish) -> None:
         """Store the outcome of a batch of orders in the account's and the hosts' records.
 
-        Simultaneous failures count once for the account, and nothing shortens its pause.
+        Several failures in one batch count as one failure of the account.  The account's record is
+        left as it is if the new record would shorten a running pause.
         """
         now = self._store.now()
         account = self._get_record(ACCOUNT)
-        worst = max(errors.values(), key=lambda error: (error.is_down, error.wait_s), default=None)
-        new = (
-            certificates.account_failed(account, wish, worst, now)
-            if worst
+        worst_error = max(
+            errors.values(), key=lambda error: (error.is_down, error.wait_s), default=None
+        )
+        new_account = (
+            certificates.account_failed(account, wish, worst_error, now)
+            if worst_error
             else certificates.mended(account)
         )
-        if certificates.paused_until(account, wish) <= max(now, new.retry_at):
-            await self._put(account, new)
+        if certificates.paused_until(account, wish) <= max(now, new_account.retry_at):
+            await self._put(account, new_account)
         for host, error in errors.items():
             record = self._get_record(host)
             await self._put_failure(record, certificates.failed(record, wish, error, now))
 
     async def _begin(self, host: str, wish: Wish) -> Account:
-        """Store an order for the host unless it has one, prepare its proof, and return the account."""
+        """Store an order for the host unless it has one, and return the ACME account.
+
+        For DNS-01, also publish the order's TXT record.
+        """
         account_record = self._get_record(ACCOUNT)
         record = self._get_record(host)
         if not account_record.url:
@@ -295,7 +318,8 @@ class Ordering:
         keys = opened(self._crypto, record)
         if not (record.url and record.thumbprint == account_record.thumbprint):
             if wish.uses_dns(host):
-                # Check first: an order that cannot be proved uses up the limit of all hosts.
+                # Find the DNS zone before ordering, because an order that cannot be validated still
+                # counts against the CA's rate limit for all hosts.
                 await self._challenges.locate(host, wish.dns)
             private_key, _ = await self._acme.new_key()
             keys = replace(keys, key=private_key)
@@ -317,7 +341,7 @@ class Ordering:
             except AcmeError as error:
                 is_checked = wish.checks and not by_dns
                 errors[host] = await self._diagnose(host, error) if is_checked else error
-            except (UnavailableError, SequenceError) as error:  # the group would wrap it
+            except (UnavailableError, SequenceError) as error:  # avoid an ExceptionGroup
                 store_errors.append(error)
 
         async with asyncio.TaskGroup() as group:
@@ -328,17 +352,18 @@ class Ordering:
             raise store_errors[0]
 
     async def _diagnose(self, host: str, error: AcmeError) -> AcmeError:
-        """Add the host's silent addresses to the error, if they may be its cause.
+        """Add the host's addresses that do not answer to the error, if they may be its cause.
 
-        Let's Encrypt tries only one address of each family, so a silent one can fail an order.
+        Let's Encrypt tries only one IPv4 and one IPv6 address, so a single dead address can fail an
+        order.
         """
         if error.is_down or error.wait_s:
             return error
-        silent = await self._acme.find_silent_addresses(host)
-        if not silent:
+        silent_addresses = await self._acme.find_silent_addresses(host)
+        if not silent_addresses:
             return error
         return AcmeError(
-            f"{error}. The leader gets no answer on port 80 of {', '.join(silent)}: if clients "
+            f"{error}. The leader gets no answer on port 80 of {', '.join(silent_addresses)}: if clients "
             "get none either, remove that from the name's DNS records"
         )
 
@@ -398,7 +423,7 @@ class Ordering:
             except AcmeError as error:
                 log.info("the CA gave no hint for renewals", extra={"reason": str(error)})
                 self._next_hint_at |= {certificate.id: now + HOUR for certificate in waiting}
-                self._next_hint_at[record.id] = now + 6 * HOUR  # the CA may know all but this one
+                self._next_hint_at[record.id] = now + 6 * HOUR  # only this one may be unknown
                 break
             pause_s = min(max(ask_again_s, 60), 86_400)  # between a minute and a day
             ask_at = now + int(pause_s * SECOND)
@@ -428,7 +453,8 @@ class Ordering:
     async def _put_failure(self, old: Certificate, new: Certificate) -> None:
         """Store a failure.
 
-        Only the first of a series becomes an event, as a CA's texts differ each time.
+        Only the first of several failures in a row becomes an event, because the CA's error text
+        differs each time.
         """
         if old.problem != new.problem:
             log.warning(
@@ -440,7 +466,11 @@ class Ordering:
     async def _put(
         self, old: Certificate | None, new: Certificate | None, event_text: str = ""
     ) -> None:
-        """Replace a record.  Raises SequenceError if an earlier write has landed meanwhile."""
+        """Replace the record `old` by `new`.  Either may be None, to create or delete a record.
+
+        Raises SequenceError if the stored record is no longer `old`, because an earlier write has
+        been committed meanwhile.
+        """
 
         def decide(view: View, _now: Timestamp) -> Iterator[Change]:
             if new and records_of(view).get(new.host) not in (None, old):

@@ -1,4 +1,7 @@
-"""Decides from the windows which routes fail their clients.
+"""Decides from the proxies' recent counters which routes fail their clients.
+
+A *reading* is one poll of the counters, and `Windows` keeps the recent readings.  A `Step` is the
+time and the counts of one reading.  In a *stall*, requests arrive but none is answered.
 
 Errors count only if they go on: a burst, or a few on a quiet site, are no outage.  Errors that a
 scanner or a single client brings on itself are ignored.  Answers from 400 to 499 count neither as
@@ -27,11 +30,13 @@ _THRESHOLDS = ((15 * SECOND, 5, 0.05), (30 * SECOND, 3, 0.2), (45 * SECOND, 8, _
 _MAX_GAP = 25 * SECOND
 #: Without any success, an outage is forgotten this long after its last error.
 _MAX_IDLE = 90 * SECOND
-#: A site whose requests are further apart on average is quiet.  Ten a minute are 6 s apart.
+#: A site counts as quiet if its requests are further apart than this on average.  A site with ten
+#: requests a minute, which are 6 s apart, is not quiet.
 _QUIET_INTERVAL = 7.5 * SECOND
 #: Requests that arrive in this many readings, while none is answered, are a stall.
 _MIN_STALLED_READINGS = 5
-#: With fewer good answers there is no main client, because a scanner gets the home page too.
+#: The fewest good answers in all that `_find_main_client` needs.  Even a scanner gets a few, such
+#: as the home page.
 _MIN_MAIN_SUCCESSES = 5
 #: The main client is no scanner if it has more errors than this for each good answer.
 _MAX_ERRORS_PER_SUCCESS = 3
@@ -45,7 +50,7 @@ class Outage(msgspec.Struct, frozen=True, kw_only=True):
 
     #: The time of the first reading with failures.
     since: Timestamp
-    #: The time of the latest one.
+    #: The time of the latest reading with failures.
     failed_at: Timestamp
     #: The errors and requests of the last two minutes at most.  In a stall, both are the number of
     #: requests that wait.
@@ -56,7 +61,8 @@ class Outage(msgspec.Struct, frozen=True, kw_only=True):
     cause: Cause | None = None
     #: the tasks that have failed, the worst first
     task_ids: tuple[str, ...] = ()
-    #: See `_find_main_client`.  It is kept here because the windows forget it in a long outage.
+    #: The client that got most good answers before the outage; see `_find_main_client`.  It is
+    #: stored here because the readings that show it expire during a long outage.
     main_client: int | None = None
 
 
@@ -101,7 +107,8 @@ def is_one_clients_fault(windows: Windows, service_id: str, since: Timestamp) ->
 def find_silence(attempts: Series, steps: Sequence[Step], timeout_s: int) -> Series:
     """Return the last readings, if requests have piled up in them for a third of the time-out.
 
-    The result is empty if `steps` show that good answers can take as long, as long polls do.
+    The result is empty if `steps` show that successful requests can take equally long, as they do
+    with long polling.
     """
     silent = takewhile(lambda item: item[1].requests <= item[1].errors, reversed(attempts))
     run = _find_last_run(list(silent)[::-1], lambda tally: tally.started > 0)
@@ -204,7 +211,7 @@ def _apply_thresholds(steps: Sequence[Step], culprits: Collection[int]) -> Outag
 
 
 def _has_many_errors(tally: Tally) -> bool:
-    """Whether the errors exceed the few that a busy site always has, and that prolong no outage."""
+    """Whether a reading has more errors than the few that a busy site always has."""
     return tally.requests > 0 and tally.errors >= _MIN_SHARE * tally.requests
 
 
@@ -240,8 +247,8 @@ def _find_main_client(steps: Sequence[Step]) -> int | None:
 def _find_culprits(summary: Summary, main_client: int | None) -> set[int]:
     """Return the clients that cause their own errors.
 
-    These are scanners, which mostly get 4xx, and the client with most errors if the others are
-    served.
+    These are scanners, which mostly get 4xx.  The client with the most errors counts too, if all
+    other clients get good answers and it is not the main client.
     """
     clients = {key: tally for key, tally in summary.clients.items() if key != OTHER_CLIENTS}
     culprits = {key for key, tally in clients.items() if 2 * tally.client_errors > tally.requests}
@@ -260,7 +267,7 @@ def _find_culprits(summary: Summary, main_client: int | None) -> set[int]:
 def _count_errors_of(culprits: Collection[int], summary: Summary) -> int:
     """Estimate from the log how many errors the culprits have caused.
 
-    A task that takes no connection is never a client's fault.
+    A failure to connect to a task is never counted as a client's fault.
     """
     culprit_tallies = [summary.clients[key] for key in culprits if key in summary.clients]
     caused = sum(max(0, tally.errors - tally.unreachable) for tally in culprit_tallies)

@@ -1,4 +1,7 @@
-"""Which updates are judged by their answers, and what the proxies' figures say of them.  Pure."""
+"""Selects the service updates that are judged by their HTTP responses, and sums their traffic.
+
+This module does no I/O.  `release_watch` decides whether such an update has passed or failed.
+"""
 
 from collections.abc import Iterator, Mapping, Sequence
 

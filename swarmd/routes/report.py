@@ -1,4 +1,4 @@
-"""What the nodes say of their proxies, and the rows of `route ls`."""
+"""Collects the state of each node's proxy, and builds the rows of `swarmd route ls`."""
 
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 

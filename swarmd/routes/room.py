@@ -1,4 +1,7 @@
-"""Shares the room in the table of routes among the stacks.  Nodes get the table as one message."""
+"""Divides the limited size of the table of routes among the stacks.
+
+The size is limited because nodes get the table as one message.
+"""
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import TypeVar

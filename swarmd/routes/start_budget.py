@@ -1,7 +1,9 @@
-"""Shares the time that a proxy needs to start among the stacks.  Each change of a route waits for it.
+"""Divides the time that a proxy may need to start among the stacks.
 
-HAProxy loads each host's certificate, sets up each route's slots, and computes each password's
-hash.  Times are estimates in microseconds, so that all managers come to the same result.
+That time is limited because each change of a route waits for a new proxy to start.  HAProxy loads
+each host's certificate, sets up each route's `server` entries (its slots), and computes each
+password's hash.  Times are estimates in microseconds, and not measurements, so that all managers
+come to the same result.
 """
 
 from collections import Counter, defaultdict

@@ -1,7 +1,10 @@
-"""The swarm's routes as they follow from the committed state.  A fault concerns only its own route.
+"""Derives the swarm's HTTP routes from the committed state.  A fault affects only its own route.
 
-A route whose password or rule cannot be read is closed: it answers 503.  A host whose own
-certificate cannot be used gets one from the swarm's CA.
+A route whose password or rule cannot be read is *closed*: it answers 503.  If the certificate that
+a user has supplied for a host cannot be used, the host gets one from the swarm's CA.
+
+A *shadow* describes requests that Traefik may give to one router, although another route has a
+longer path.  That other route is then closed, because it may lack the router's protection.
 """
 
 import contextlib
@@ -42,8 +45,8 @@ from swarmd.wire.packed import pack
 _ANY_HOST = "*"
 #: The shadows of Traefik's routers, by stack and host.
 _Shadows = Mapping[tuple[str, str], Sequence[tuple[Service, Shadow]]]
-#: The most slots that are reserved for canaries.  Beyond this, a canary may need a restart of the
-#: proxy.
+#: The most server entries that the proxy reserves for a service with canaries.  Beyond this, a
+#: canary may need a restart of the proxy.
 _MAX_CANARY_ROOM = 512
 #: A certificate of the swarm's CA, with its key, is smaller than this.
 _ISSUED_BYTES = 1500
@@ -92,7 +95,7 @@ class Routes(msgspec.Struct, frozen=True):
 
     entries: tuple[Entry, ...]
     certificates: Mapping[str, OwnCertificate]
-    #: as in `ProxyTable`
+    #: see `ProxyTable.reserved`
     reserved: tuple[str, ...] = ()
 
 
@@ -103,24 +106,24 @@ def all_routes(view: View, crypto: Crypto) -> Routes:
     address_owners: dict[str, Entry] = {}
     middlewares = _collect_middlewares(view)
     shadows: dict[tuple[str, str], list[tuple[Service, Shadow]]] = {}
-    routed = [service for service in view.services().values() if addresses(view, service)]
-    routed.sort(key=lambda service: (service.meta.created_at, service.id))
-    specs = list(map(view.spec, routed))
+    routed_services = [service for service in view.services().values() if addresses(view, service)]
+    routed_services.sort(key=lambda service: (service.meta.created_at, service.id))
+    specs = list(map(view.spec, routed_services))
     claims = [
         list(_build_entries(view, crypto, service, middlewares.get(_get_stack(spec), {})))
-        for service, spec in zip(routed, specs, strict=True)
+        for service, spec in zip(routed_services, specs, strict=True)
     ]
     host_owners = _find_host_owners(
         specs, [[entry for entry, _ in service_claims] for service_claims in claims]
     )
-    for service, spec, service_claims in zip(routed, specs, claims, strict=True):
+    for service, spec, service_claims in zip(routed_services, specs, claims, strict=True):
         stack = _get_stack(spec)
-        defined = middlewares.get(stack, {})
+        stack_middlewares = middlewares.get(stack, {})
         for entry, certificate in service_claims:
             host = entry.route.host
             address = entry.route.key[1]
-            # Writes refuse a foreign host and a duplicate address, but a restored stack or an old
-            # label can bring either.
+            # The API refuses a host of another stack and a duplicate address, but a restored stack
+            # or an old label can still bring either.
             problem = _explain_foreign_host(entry, spec, host_owners[host], specs)
             if not problem and address_owners.setdefault(address, entry) != entry:
                 problem = _HOST_TAKEN
@@ -133,11 +136,11 @@ def all_routes(view: View, crypto: Crypto) -> Routes:
             if certificate is not None and host_owners[host] == stack:
                 certificates.setdefault(host, certificate)
         if _has_traefik(view, spec):
-            for shadow in traefik.shadows(spec, defined):
+            for shadow in traefik.shadows(spec, stack_middlewares):
                 shadows.setdefault((stack, shadow.host), []).append((service, shadow))
             entries += (
                 _build_closed_entry(service, stack, _ANY_HOST, "", why, is_served=False)
-                for why in traefik.unserved(spec, defined)
+                for why in traefik.unserved(spec, stack_middlewares)
             )
     if shadows:
         entries += _close_paths_on_all_hosts(host_owners, address_owners, shadows)
@@ -149,7 +152,10 @@ def all_routes(view: View, crypto: Crypto) -> Routes:
 def _find_host_owners(
     specs: Sequence[ServiceSpec], claims: Sequence[Sequence[Entry]]
 ) -> dict[str, str]:
-    """Map each host to the stack of its oldest service.  An auth service's callbacks come last."""
+    """Map each host to the stack that owns it, which is the stack of its oldest service.
+
+    An auth service's callback route makes its stack the owner only if the host has no other route.
+    """
     stacks: dict[str, str] = {}
     fallbacks: dict[str, str] = {}
     for spec, entries in zip(specs, claims, strict=True):
@@ -176,7 +182,8 @@ def _explain_foreign_host(
 def _note_old_nodes(view: View, entries: Iterable[Entry]) -> Iterator[Entry]:
     """Add a problem to each route that an old node cannot serve.
 
-    Writes refuse a new option while there is an old node, but one may join later.
+    The API refuses a new route option while the swarm has an old node, but such a node may join
+    later.
     """
     nodes = view.nodes().values()
     old_ids = {
@@ -191,7 +198,7 @@ def _note_old_nodes(view: View, entries: Iterable[Entry]) -> Iterator[Entry]:
 def _separate_cookies(entries: Iterable[Entry]) -> Iterator[Entry]:
     """Give the newer service's cookie a suffix if two services of a host use the same name.
 
-    A cookie covers its whole host.
+    A browser sends a cookie to all paths of its host, so the two would overwrite each other.
     """
     owners: dict[tuple[str, str], str] = {}
     for entry in entries:
@@ -204,7 +211,10 @@ def _separate_cookies(entries: Iterable[Entry]) -> Iterator[Entry]:
 
 
 def _link_auth_services(view: View, entries: Sequence[Entry]) -> list[Entry]:
-    """Point each forward auth to its service's route, or else close the route that it guards."""
+    """Link each forward auth to the route of its auth service.
+
+    If the auth service has no usable route, close the route that the forward auth protects.
+    """
     served = defaultdict[str, list[ProxyRoute]](list)
     for entry in entries:
         if entry.is_served:
@@ -242,21 +252,21 @@ def _fit_to_limits(view: View, untrimmed: Routes) -> Routes:
         for entry in untrimmed.entries
     ]
     acme_sizes = {record.host: len(record.sealed) for record in view.certificates().values()}
-    sizes: defaultdict[str, Counter[str]] = defaultdict(Counter)
+    sizes_by_stack: defaultdict[str, Counter[str]] = defaultdict(Counter)
     for entry in (entry for entry in checked if entry.is_served):
-        hosts = sizes[entry.stack]
+        bytes_by_host = sizes_by_stack[entry.stack]
         host = entry.route.host
-        if host not in hosts:
-            own = untrimmed.certificates.get(host)
+        if host not in bytes_by_host:
+            own_certificate = untrimmed.certificates.get(host)
             issued_bytes = max(
                 acme_sizes.get(host, 0), acme_sizes.get(wildcard_for(host), 0), _ISSUED_BYTES
             )
-            pem_bytes = len(own.facts.pem) if own else issued_bytes
+            pem_bytes = len(own_certificate.facts.pem) if own_certificate else issued_bytes
             # The table also names the host twice: with its certificate, and with its challenge.
-            hosts[host] = pem_bytes + 2 * len(host)
-        hosts[host] += len(pack(entry.route))
+            bytes_by_host[host] = pem_bytes + 2 * len(host)
+        bytes_by_host[host] += len(pack(entry.route))
     excluded = dict.fromkeys(slow_hosts, _SLOW_START)
-    excluded |= dict.fromkeys(room.left_out(sizes), _NO_ROOM)
+    excluded |= dict.fromkeys(room.left_out(sizes_by_stack), _NO_ROOM)
     entries = (
         replace(entry, is_served=False, problem=excluded[entry.route.host])
         if entry.is_served and entry.route.host in excluded
@@ -264,9 +274,11 @@ def _fit_to_limits(view: View, untrimmed: Routes) -> Routes:
         for entry in checked
     )
     certificates = {
-        host: own for host, own in untrimmed.certificates.items() if host not in excluded
+        host: own_certificate
+        for host, own_certificate in untrimmed.certificates.items()
+        if host not in excluded
     }
-    return Routes(tuple(entries), certificates, room.reserved(sizes, excluded))
+    return Routes(tuple(entries), certificates, room.reserved(sizes_by_stack, excluded))
 
 
 def addresses(view: View, service: Service) -> tuple[str, ...]:
@@ -400,7 +412,8 @@ def _build_entries(
 def _list_identity_headers(siblings: Iterable[ProxyRoute]) -> tuple[str, ...] | None:
     """Return the identity headers of all of a service's routes, or None without forward auth.
 
-    An application also believes these headers on its routes that have no forward auth.
+    Identity headers tell an application who has logged in.  It trusts them on all of its routes, so
+    the routes without forward auth have to know them too.
     """
     auths = [route.forward_auth for route in siblings if route.forward_auth]
     return tuple(sorted({name for auth in auths for name in auth.headers})) if auths else None
@@ -468,7 +481,7 @@ def _read_options(view: View, crypto: Crypto, service: Service, stack: str) -> P
 
 
 def _count_canary_slots(replicas: int, labels: Mapping[str, str]) -> int:
-    """Return how many slots to reserve for a service with canaries.
+    """Return how many server entries the proxy reserves for a service with canaries.
 
     Each replica may run two versions and be replacing one of them.  The result is a power of two,
     so that most scaling does not change it.
@@ -481,7 +494,7 @@ def _count_canary_slots(replicas: int, labels: Mapping[str, str]) -> int:
 
 
 def trusted_proxies(view: View) -> tuple[str, ...]:
-    """Return the networks whose forwarded headers are believed."""
+    """Return the networks of the proxies whose forwarding headers are trusted."""
     with contextlib.suppress(InvalidArgumentError):
         return (
             option(view.cluster.spec.labels if view.cluster else {}, routes.TRUSTED_PROXIES) or ()

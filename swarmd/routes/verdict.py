@@ -1,4 +1,6 @@
-"""Judges a canary, or another new version, by its figures and those of the old tasks.
+"""Judges a canary, or another new version, by comparing its responses with the old tasks'.
+
+`Figures` count one side's requests, errors and response times.
 
 Rates of errors and of slow answers are compared with confidence intervals, so that chance decides
 nothing:
@@ -36,15 +38,16 @@ _EARLY_Z_SCORE = 4.0
 _FACTOR = 1.1
 _ERROR_MARGIN = 0.01
 _SLOW_MARGIN = 0.1
-#: What chance may hide beyond a margin.  `LEAST_REQUESTS` without an error are enough for it.
+#: By how much the upper confidence bound may exceed a margin, for a canary that counts as equally
+#: good.  `LEAST_REQUESTS` requests without an error stay within this.
 _UNCERTAINTY = 0.04
 #: Messages name the time within which this share of the answers came.
 _PERCENTILE = 0.9
 #: The factor and the margin for an ordinary update, whose user has asked for no close comparison.
 FAR_FACTOR = 2.0
 FAR_MARGIN = 0.05
-#: The margin for 4xx.  It is wide, so a service whose clients got many before is not judged by
-#: them.
+#: The margin for 4xx responses.  It is wide, so that a service whose clients already got many 4xx
+#: before is not judged by them.
 _REJECTED_MARGIN = 0.2
 
 
@@ -62,7 +65,8 @@ def judge(
 ) -> tuple[Verdict, str]:
     """Return the verdict, and its grounds as a clause.
 
-    With `may_be_login`, 4xx abort no canary.
+    `is_due` says that the canaries have run long enough for a promotion.  With `may_be_login`, 4xx
+    responses abort no canary, because they may come from a newly added login.
     """
     figures = f"canaries: {_describe_figures(new)}; old tasks: {_describe_figures(old)}"
     may_promote = is_due and new.requests >= LEAST_REQUESTS
@@ -115,7 +119,8 @@ def _describe_4xx(figures: Figures) -> str:
 def _find_suspicion(new: Figures, old: Figures) -> str:
     """Return a fault that the figures do not rule out yet.
 
-    An outage of both sides rules out nothing.
+    Return "" if all are ruled out.  If both sides fail nearly all requests, their rates are equal,
+    but that does not show that the canaries work.
     """
     new_errors = (new.errors, new.requests)
     old_errors = (old.errors, old.requests)

@@ -1,6 +1,8 @@
 """What the clients of each route got in the last minutes, summed over the nodes.
 
 The leader has this only in memory, so counting causes no writes.
+
+A *reading* is one poll of the proxies' counters.
 """
 
 from collections.abc import Iterable, Sequence

@@ -1,4 +1,8 @@
-"""Talks to one running HAProxy: a master and its worker."""
+"""Sends commands to one running HAProxy, which is a master process and its worker.
+
+Each table of routes gets such a pair of processes, called a *generation*.  A *slot* is one `server`
+entry of a backend, which a command can point to a task.
+"""
 
 import asyncio
 import contextlib
@@ -47,19 +51,20 @@ class Generation:
         #: The counters as last read, by backend.
         self.counts: dict[str, Counts] = {}
         self.traffic = TrafficReader(self.ask)
-        #: When it stopped accepting connections.
+        #: When the worker stopped accepting connections, or None while it accepts them.
         self.left_at: Seconds | None = None
-        #: True once it was told to end.  It then takes no commands.
+        #: True once the worker was told to end.  It then takes no commands.
         self.is_ending = False
-        #: True while it still reads its files.  It takes no commands until then.
+        #: True while HAProxy still reads its files.  It takes no commands until it has read them.
         self.is_starting = False
         self.has_health_checks = False
-        #: The state to which its health path was last set.
+        #: Whether the worker's health check was last set to fail, or None if that is unknown.
         self._is_draining: bool | None = None
         self._pid = ""
-        #: The trusted networks that it was last given.
+        #: The trusted networks that the worker was last given.
         self._trusted: tuple[str, ...] | None = None
-        #: None while it answers commands.
+        #: Tracks a worker that has stopped answering commands.  It is None while the worker
+        #: answers.
         self._silence: Silence | None = None
 
     async def ask(self, commands: Sequence[str]) -> str:
@@ -130,8 +135,8 @@ class Generation:
         self._trusted = None
 
     async def kill_if_hung(self) -> bool:
-        """As `Proxy.kill_if_hung`."""
-        if silence := self._silence:  # Read first, because a command may wake the master.
+        """Kill this generation if it hangs, and return whether it was killed."""
+        if silence := self._silence:  # Measure first: a command may wake the master.
             silence.record(await asyncio.to_thread(read_activity, self._config_path))
         with contextlib.suppress(OSError):
             async with asyncio.timeout(_CHECK_TIMEOUT_S):
@@ -152,7 +157,7 @@ class Generation:
         return await asyncio.to_thread(kill_processes, self._config_path)
 
     async def is_outdated(self) -> bool:
-        """Return whether an update has replaced its program or a library.  Call `about` first."""
+        """Return whether an update has replaced HAProxy or its libraries.  Call `about` first."""
         return await asyncio.to_thread(runs_replaced_code, int(self._pid))
 
     @property
@@ -177,8 +182,8 @@ class Generation:
     def end(self, how: signal.Signals) -> None:
         """Send a signal to the worker.
 
-        SIGUSR1 lets it wait for its last connection.  Call `about` just before, so that the pid is
-        current.
+        SIGUSR1 lets the worker wait for its last connection.  Call `about` just before this method,
+        so that the pid is current.
         """
         self.is_ending = True
         with contextlib.suppress(ProcessLookupError):
@@ -194,7 +199,7 @@ class Generation:
         if match := re.match(r"New version created: (\d+)", answer):
             commands = [f"add acl @{match[1]} {file} {network}" for network in networks]
             await self._change([*commands, f"commit acl @{match[1]} {file}"], "its trusted proxies")
-        elif not answer.startswith("Unknown ACL"):  # then its table trusts nobody
+        elif not answer.startswith("Unknown ACL"):  # without that ACL, no proxy is trusted
             raise ProgramError(f"HAProxy did not change its trusted proxies: {one_line(answer)}")
         self._trusted = networks
 
@@ -205,7 +210,7 @@ class Generation:
                     raise ProgramError(f"HAProxy did not change {what}: {one_line(line)}")
 
     async def follow(self, servers: Servers, targets: Mapping[str, Targets]) -> bool:
-        """As `Proxy.set_servers`."""
+        """Point the slots to `servers`, and return whether every task has got a slot."""
         slots = self.slots
         self.slots = None  # If a command fails, the next call reads the slots from the worker.
         may_be_new = slots is None
@@ -216,7 +221,8 @@ class Generation:
             slots = Slots(state, self.folder)
         await self._change(slots.follow(servers, targets), "a server")
         if may_be_new:
-            await self.ask([config.BEGIN_COMMAND])  # A process that 0.3.0 started prints its help.
+            # A process that swarmd 0.3.0 started lacks this command, and only prints its help.
+            await self.ask([config.BEGIN_COMMAND])
         self.slots = slots
         return slots.has_room
 

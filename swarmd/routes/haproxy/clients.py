@@ -1,4 +1,4 @@
-"""The rules that find out who a request's client is, and tell the task."""
+"""Builds the HAProxy rules that find a request's client address, and pass it on to the task."""
 
 from collections.abc import Iterator
 

@@ -1,7 +1,8 @@
-"""HAProxy's configuration for a table of routes.
+"""Generates HAProxy's configuration files for a table of routes.
 
-Two maps lead from a request to its route, so the number of routes does not slow a request.  Each
-route is a backend with spare server slots, whose addresses change without a reload.
+Two map files lead from a request's host and path to its route, so the number of routes does not
+slow a request.  Each route is a backend.  A backend has spare `server` entries, called *slots*,
+which a command can point to a task's address without a reload.
 """
 
 import re
@@ -31,10 +32,11 @@ from swarmd.routes.haproxy.shares import Kind
 CONFIG = "haproxy.cfg"
 WORKER_SOCKET = "worker.sock"
 FRONTEND = "routes"
-#: How long a request waits for a service at zero.
+#: How long a request waits for a service that is scaled to zero to start a task.
 WAKE_S = 60
-#: The server options for each `slot_suffix`.  Few servers take a WebSocket by HTTP/2, and no
-#: certificate names a task's address.
+#: The server options for each `slot_suffix`: HTTP/1, HTTP/2 without TLS, and TLS.  WebSockets use
+#: HTTP/1 (`ws h1`), because few servers accept them over HTTP/2.  A task's certificate is not
+#: verified, because no certificate names a task's address.
 _PROTOCOL_OPTIONS = {
     "": "",
     "h": " proto h2 ws h1",
@@ -50,8 +52,9 @@ _DOT_SEGMENT = r"'[/\\]\.{1,2}([/\\;]|$)'"
 
 #: The command that tells a new process that its servers are up to date.
 BEGIN_COMMAND = "swarmd begin"
-#: Tasks may have stopped while the process loaded its files, so the first requests wait for that
-#: command.  They go on after five seconds, in case swarmd has ended.
+#: Makes the first requests wait for `BEGIN_COMMAND`, because tasks may have stopped while the
+#: process loaded its files.  The requests proceed after five seconds anyway, in case swarmd has
+#: ended.
 _BEGIN_LUA = """\
 core.register_cli({"swarmd", "begin"}, "swarmd begin", function(applet)
     applet:set_var("proc.has_begun", 1)
@@ -194,7 +197,7 @@ def slot_suffix(target: Target) -> str:
 
 
 def suffix_of(slot: str) -> str:
-    """Return the `slot_suffix` in a slot's name."""
+    """Return the `slot_suffix` in a slot's name, such as "h" for "t12h"."""
     return slot[1:].lstrip("0123456789")
 
 
@@ -218,7 +221,7 @@ def files(  # noqa: PLR0913 - three are named facts of the host
         if route.is_auth_server:
             lines += _build_auth_backend(route, servers.get(route.service_id, {}))
     hosts = dict.fromkeys((*(route.host for route in table.routes), *table.reserved))
-    # The first prefix that matches counts.
+    # HAProxy uses the first prefix in the map that matches, so the longest paths must come first.
     routes = sorted(table.routes, key=lambda route: -len(path_key(route.path)))
     lines_by_file = {
         CONFIG: lines,
@@ -317,7 +320,8 @@ def _indented(lines: Iterable[str]) -> Iterator[str]:
 def _build_binds(
     table: ProxyTable, ports: Collection[int], folder: str, *, has_ipv6: bool
 ) -> Iterator[str]:
-    # A leader of 0.3 sends no default, and HAProxy would take some host's certificate for it.
+    # A leader of swarmd 0.3 sends no default certificate.  Without `strict-sni`, HAProxy would then
+    # present some host's certificate to clients that name an unknown host.
     strict = "" if table.default_certificate else " strict-sni"
     for port in ports:
         tls = ""
@@ -413,7 +417,7 @@ def _build_auth_backend(route: ProxyRoute, tasks: Tasks) -> Iterator[str]:
 
 def _build_response_rules(route: ProxyRoute) -> Iterator[str]:
     for name, value in route.response_headers:
-        # RFC 6797 forbids it without TLS.
+        # RFC 6797 forbids sending Strict-Transport-Security without TLS.
         condition = (
             " if { var(txn.scheme) -m str https }" if name == "strict-transport-security" else ""
         )
@@ -470,20 +474,24 @@ def _assign_slots(route: ProxyRoute, tasks: Tasks) -> dict[str, tuple[str, int] 
     `Slots.follow` gives the tasks of other versions their ports and protocols, before `BEGIN_COMMAND`.
     """
     kind = shares.kind_of(route)
-    used = shares.weights_of(kind, tasks).items()
-    slot_count = max(_MIN_SLOTS, route.canary_room, 2 * len(used))
-    free = [None] * (slot_count - len(used))
+    weighted_addresses = shares.weights_of(kind, tasks).items()
+    slot_count = max(_MIN_SLOTS, route.canary_room, 2 * len(weighted_addresses))
+    free_slots = [None] * (slot_count - len(weighted_addresses))
     targets = (route.target, *(target for _, target in route.other_targets))
     current_suffix = slot_suffix(route.target)
     slots: dict[str, tuple[str, int] | None] = {}
     for suffix in dict.fromkeys(map(slot_suffix, targets)):  # one set of slots for each protocol
-        for number, slot in enumerate([*used, *free]):
+        for number, slot in enumerate([*weighted_addresses, *free_slots]):
             slots[f"{kind}{number}{suffix}"] = slot if suffix == current_suffix else None
     return slots
 
 
 def _build_map_entries(route: ProxyRoute, tasks: Tasks) -> dict[str, str]:
-    """Return a split route's map, with every key that may be needed later: `set map` adds none."""
+    """Return the map of a route that splits its requests between old tasks and canaries.
+
+    The map has a placeholder for every key that may be needed later, because `set map` cannot add
+    keys.
+    """
     slots = _assign_slots(route, tasks)
     used = {slot[0]: name for name, slot in slots.items() if slot}
     placeholders = {str(number): "-" for number in range(len(slots))}
@@ -494,13 +502,14 @@ def _build_servers(route: ProxyRoute, tasks: Tasks) -> Iterator[str]:
     if route.uses_least_connections:
         yield "balance leastconn"
     if route.cookie:
-        # Its value follows from the task's address, so it holds on every node.
+        # The cookie's value is derived from the task's address, so it is valid on every node.
         yield f"cookie {route.cookie} insert indirect nocache httponly dynamic"
         yield f"dynamic-cookie-key {route.service_id}"
     for name, slot in _assign_slots(route, tasks).items():
         address, state = (slot[0], f"weight {slot[1]}") if slot else ("127.0.0.1", "disabled")
         yield f"server {name} {address}:{route.port} {state}{_PROTOCOL_OPTIONS[suffix_of(name)]}"
     if route.waits:
-        # Nothing listens there.  HAProxy tries again each second, with a task if it has one.
+        # The service may be scaled to zero.  Nothing listens at the address of the backup server
+        # `asleep`, so HAProxy retries each second, and uses a task as soon as there is one.
         yield f"retries {WAKE_S}"
         yield f"server asleep 127.0.0.1:1 backup{_PROTOCOL_OPTIONS[slot_suffix(route.target)]}"

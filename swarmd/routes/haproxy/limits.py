@@ -1,4 +1,4 @@
-"""The rules that limit how often a client may ask, how much it may send, and how long it may stall."""
+"""Builds the HAProxy rules that limit a client's request rate, body size and idle time."""
 
 import math
 from collections.abc import Collection, Iterable, Iterator

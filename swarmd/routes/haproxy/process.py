@@ -1,9 +1,9 @@
-"""Starts HAProxy, and replaces it.
+"""Starts HAProxy, and replaces it when the table of routes changes.
 
-Each table gets a *generation*: a folder in memory, a master process, and an unprivileged worker.
-A new worker takes over the listening sockets of the previous one, which then finishes its
+Each table gets a *generation*: a folder in memory, a master process, and an unprivileged worker.  A
+new worker takes over the listening sockets of the previous worker, which then finishes its
 connections.  Meanwhile the old worker must still be told when tasks come and go.  After HAProxy's
-own soft stop it would refuse such commands, so only its frontend is shut down.
+own soft stop, the old worker would refuse such commands, so only its frontend is shut down.
 """
 
 import asyncio
@@ -61,7 +61,7 @@ _DRAIN_TIMEOUT_S: Seconds = 3600.0
 
 
 class HAProxy:
-    """See `Proxy`."""
+    """Implements the `Proxy` interface with HAProxy.  `Proxy` documents the methods."""
 
     def __init__(self, kernel: Kernel, root: Path) -> None:
         self._kernel = kernel
@@ -84,7 +84,7 @@ class HAProxy:
         self._build = ""
 
     def close(self) -> None:
-        """Leave the proxy running.  Blocks."""
+        """Release the files of this object, and leave the proxy running.  This call blocks."""
         self._files.close()
 
     def may_run(self) -> bool:
@@ -110,7 +110,7 @@ class HAProxy:
             elif generation.left_at is None:
                 await generation.leave()
             elif (
-                newest is None  # its successor has crashed, and it still holds the ports
+                newest is None  # the successor has crashed, and this one blocks the ports
                 or now > generation.left_at + _DRAIN_TIMEOUT_S
                 or is_surplus
             ):
@@ -270,7 +270,7 @@ class HAProxy:
         """See `Proxy`."""
         addresses = set[str]()
         for generation in list((self._known or {}).values()):
-            with contextlib.suppress(OSError):  # one that hangs must not hide the others
+            with contextlib.suppress(OSError):  # a hung generation must not hide the others
                 if not (generation.is_starting or generation.is_ending or generation.is_stalled):
                     addresses |= await streams.list_busy_addresses(generation.ask)
         return addresses
@@ -314,7 +314,7 @@ class HAProxy:
         """See `Proxy`."""
         for generation in list((self._known or {}).values()):
             if not generation.is_starting:
-                with contextlib.suppress(OSError):  # one that hangs must not hide the others
+                with contextlib.suppress(OSError):  # a hung generation must not hide the others
                     self._traffic += (await generation.traffic.read()).items()
         readings = self._traffic
         self._traffic = []
@@ -374,12 +374,13 @@ class HAProxy:
         ]
         await self._files.write(name, [*files, *extra_files])
         await self._files.run(Path(folder, "empty").mkdir)
-        # The worker opens the socket of forward auth there, whatever the daemon's umask is.
+        # The worker creates the socket for forward auth in this folder, so it must be able to enter
+        # the folder whatever the daemon's umask is.
         await self._files.run(lambda: Path(folder, "empty").chmod(0o755))
         return folder
 
     async def _find_command(self) -> list[str]:
-        """Return the program and its flags.  It may have been replaced since the last start."""
+        """Return the program and its flags.  Look again, since an upgrade may have replaced it."""
         self._build = ""
         await self._find_lua()
         return [find_program(), *choose_flags(self._build)]

@@ -1,6 +1,6 @@
 """Copies the state of the clients' rate limits to a new HAProxy process.
 
-HAProxy's own `peers` do that only in a soft stop, which `process` avoids.
+HAProxy's own `peers` feature copies that state only during a soft stop, which `process` avoids.
 """
 
 import asyncio

@@ -1,9 +1,10 @@
-"""How a backend shares its requests among old tasks and canaries.
+"""Builds the rules by which a backend shares its requests between old tasks and canaries.
 
 The backend of a service with the label `swarmd.canary` *splits*: each client draws a number, its
 *lot*, and keeps it in a cookie.  The lot decides whether the client gets a canary, and which.  All
-other requests are balanced over the old tasks, and so is one that a canary refuses.  The share and
-the canaries' slots are in a map, which changes without a reload.
+other requests are balanced over the old tasks, and so is a request that a canary refuses.  The
+canaries' share of the requests and their slots (the backend's `server` entries) are in a map file,
+which changes without a reload.
 """
 
 from collections.abc import Iterator, Mapping
@@ -43,14 +44,17 @@ def weights_of(kind: Kind, tasks: Tasks) -> dict[str, int]:
     """
     if kind is Kind.PREVIEW:
         return {address: _FULL_WEIGHT for address, share in tasks.items() if share is not None}
-    old = [address for address, share in tasks.items() if share is None]
-    new = [address for address, share in tasks.items() if share]
+    old_tasks = [address for address, share in tasks.items() if share is None]
+    canaries = [address for address, share in tasks.items() if share]
     if kind is Kind.SPLIT:
-        return dict.fromkeys(tasks, 0) | dict.fromkeys(old or new, _FULL_WEIGHT)
-    # A canary may run before the proxy has the table with its label.
+        return dict.fromkeys(tasks, 0) | dict.fromkeys(old_tasks or canaries, _FULL_WEIGHT)
+    # A canary may run before the proxy has got the table in which its route splits.  Until then,
+    # weights approximate the canaries' share.
     share = _find_canary_share(tasks)
-    percentages = {address: share / len(new) for address in new}
-    percentages |= {address: (_PERCENT - share) / len(old) for address in old if share < _PERCENT}
+    percentages = {address: share / len(canaries) for address in canaries}
+    percentages |= {
+        address: (_PERCENT - share) / len(old_tasks) for address in old_tasks if share < _PERCENT
+    }
     largest = max(percentages.values(), default=1)
     return {
         address: max(1, round(_FULL_WEIGHT * percentage / largest))
@@ -119,7 +123,8 @@ def _render_split_rules(route: ProxyRoute, file: str, folder: str) -> Iterator[s
 def _build_timing_rules(folder: str, condition: str = "") -> Iterator[str]:
     """Yield the rules that count answers under `SLOT.CLASS`, by how long they took.
 
-    HAProxy's own average of a slot would include the tasks that had the slot before.
+    `CLASS` is the index of a range in `ANSWER_TIMES_MS`.  HAProxy's own average for a slot cannot
+    be used, because it would include the tasks that had the slot before.
     """
     took = f"date(0,ms),sub(txn.began),map_int({folder}/{TIMES_MAP},0)"
     yield "stick-table type string len 16 size 64k store http_req_cnt"

@@ -1,4 +1,9 @@
-"""The server slots of one HAProxy process, and the commands that point them to a service's tasks."""
+"""Tracks the slots of one HAProxy process, and builds the commands that point them to tasks.
+
+A *slot* is one `server` entry of a backend.  A backend has spare slots, so that its tasks can
+change without a reload.  A slot's name has the backend's `Kind`, a number, and a suffix for its
+protocol, such as `t3h`.
+"""
 
 import csv
 import re
@@ -31,8 +36,8 @@ class _Backend:
         self.kind = kind
         #: The name of each slot in use, by its task's address.
         self.used: dict[str, str] = {}
-        #: The free slots.  The one that has been free longest comes first, as its connections have
-        #: ended.
+        #: The free slots.  The slot that has been free longest comes first, because its connections
+        #: are the most likely to have ended.
         self.free: list[str] = []
         #: The tasks that the backend was last set to.
         self.tasks: Tasks | None = None
@@ -40,7 +45,8 @@ class _Backend:
         self.wanted: Mapping[str, int] = {}
         #: The entries of the backend's map, as far as they are known.
         self.entries: dict[str, str] = {}
-        #: None while no table is known.  The slots then keep their ports.
+        #: The port and protocol of each task.  It is None until the table of routes is known, and
+        #: the slots then keep their ports.
         self.targets: Targets | None = None
         #: The port of each slot.
         self.ports: dict[str, int] = {}
@@ -49,7 +55,7 @@ class _Backend:
         self.protocols: set[str] = set()
 
     def fits(self, slot: str, address: str) -> bool:
-        """Whether the slot speaks the task's protocol, as far as there is a choice."""
+        """Whether the slot speaks the task's protocol.  Any slot fits if all have the same protocol."""
         if self.targets is None or len(self.protocols) == 1:
             return True
         return suffix_of(slot) == slot_suffix(self.targets.get(address))
@@ -101,23 +107,27 @@ class Slots:
         return commands
 
     def timed(self, services: Collection[str]) -> list[str]:
-        """Return the backends of these services that time their answers, and so have `samples`."""
+        """Return these services' backends that measure response times.  Only those have `samples`."""
         timed = (name for name, backend in self._backends.items() if backend.kind is not Kind.PLAIN)
         return [name for name in timed if service_of(name) in services]
 
     def samples(self, name: str, answer: str) -> Iterator[Sample]:
-        """Yield the samples in the answer to `show stat` of a backend's servers and `show table`."""
+        """Yield the counters of each task of the backend `name`.
+
+        `answer` is HAProxy's output for `show stat` of the backend's servers, and for `show table`.
+        """
         times = dict(re.findall(r"key=(\S+) .*http_req_cnt=(\d+)", answer))
         rows = {row["svname"]: row for row in _parse_rows(answer)}
         classes = len(ANSWER_TIMES_MS) + 1
         for address, slot in self._backends[name].used.items():
             if row := rows.get(slot):
                 unanswered = sum(int(row.get(column) or 0) for column in _UNANSWERED)
-                # An answer that broke off counts in both columns.  `eresp` also repeats some of
-                # `dresp`.
+                # A response that broke off is counted in both `eresp` and `srv_abrt`.  Take the
+                # smaller count, because `eresp` also repeats some of `dresp`.
                 unanswered += min(int(row.get(column) or 0) for column in ("eresp", "srv_abrt"))
                 rejected = int(row["hrsp_4xx"] or 0)
-                # Scanners may be a preview's only clients, and they never reach the old tasks.
+                # Ignore the 4xx of a preview route, which leads only to the canaries.  Scanners may
+                # be its only clients, and the old tasks get no such requests to compare with.
                 ignored = rejected if self._backends[name].kind is Kind.PREVIEW else 0
                 yield Sample(
                     service_id=service_of(name),
@@ -151,25 +161,25 @@ def _change_backend(name: str, backend: _Backend, tasks: Tasks, folder: str) -> 
     old_weights = backend.wanted
     backend.wanted = weights
     yield from _retarget(name, backend)
-    changed = [
+    reweighted_addresses = [
         address
         for address in backend.used
         if weights.get(address, old_weights[address]) != old_weights[address]
     ]
     weight_commands = {
         address: f"set server {name}/{backend.used[address]} weight {weights[address]}"
-        for address in changed
+        for address in reweighted_addresses
     }
     # A weight of 0 takes a task out of the balancing, so those commands come last.
     yield from (command for address, command in weight_commands.items() if weights[address])
-    new = [address for address in weights if address not in backend.used]
-    yield from _fill_slots(name, backend, new)
+    new_addresses = [address for address in weights if address not in backend.used]
+    yield from _fill_slots(name, backend, new_addresses)
     yield from _update_map(name, backend, folder)
     for address in sorted(backend.used.keys() - set(weights)):
         backend.free.append(backend.used.pop(address))
         yield f"set server {name}/{backend.free[-1]} state maint"
     # New tasks that found no free slot above can now take the slots of the old ones.
-    yield from _fill_slots(name, backend, new)
+    yield from _fill_slots(name, backend, new_addresses)
     yield from _update_map(name, backend, folder)
     yield from (command for address, command in weight_commands.items() if not weights[address])
 

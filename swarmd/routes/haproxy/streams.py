@@ -1,6 +1,7 @@
-"""Which tasks have open requests, by HAProxy's list of streams.
+"""Finds the tasks that have open requests, from HAProxy's list of streams.
 
-HAProxy's counters would include WebSockets, which end only when the task is told to stop.
+HAProxy's counters cannot be used for this, because they include WebSockets, which end only when the
+task is told to stop.
 """
 
 import re

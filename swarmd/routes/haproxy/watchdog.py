@@ -1,7 +1,8 @@
 """Tells a hung HAProxy from a busy one, by what the kernel knows of its processes.
 
-A silent proxy that computes, or waits for a processor, is left alone: another would do no better,
-and its connections would be lost.  HAProxy's own watchdog ends a thread that spins.
+A proxy that does not answer commands is left alone if it is computing or waiting for a processor.
+A replacement would be no faster, and the open connections would be lost.  A thread that spins is
+ended by HAProxy's own watchdog.
 """
 
 import contextlib
