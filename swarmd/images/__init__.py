@@ -1,8 +1,9 @@
 """Gets images onto nodes, and off them again. `dispatcher.images` says which are needed where.
 
-Two invariants hold. A node never takes a worker's word for an image: it verifies such a copy against
-a digest in the spec before its engine loads it, and trusts only a manager's copy of a tag. And a node
-removes only images that swarmd itself has brought, after it has asked the leader which are needed.
+Two invariants hold. First, a node never trusts an image that a worker sends: it verifies the copy
+against a digest in the spec before its engine loads it. An image that is named only by a tag cannot
+be verified, so it is accepted only from a manager. Second, a node removes only images that swarmd
+itself has brought, and only after it has asked the leader which images are needed.
 
     fetch         pulls an image, or copies it from another node
     copies        sends and verifies copies between any two nodes

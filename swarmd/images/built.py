@@ -1,7 +1,11 @@
 """Loads the missing layers of one node's built images, and removes unneeded images.
 
-The image names in the engine are the only list of them. An image shares layers only with the images
-of its own stack, so a client cannot claim a layer that it never had.
+A *built* image is one that a client has built and uploaded, so no registry has it. The image names
+in the engine are the only list of these images. The *prefix* of a name is the part that all images
+of one stack have in common.
+
+An upload may leave out only layers that images of the same stack have, so a client cannot obtain
+another stack's layer by naming it.
 """
 
 import asyncio
@@ -72,6 +76,7 @@ class BuiltImages:
         #: The name prefix of each image that is being loaded.
         self._loading: list[str] = []
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
+        #: Wakes `run` after a load.
         self._bell = Bell()
         #: The engine's image directory. It is cached, because asking takes as long as loading a
         #: small layer.
@@ -85,7 +90,8 @@ class BuiltImages:
     def is_loading(self, image: str, besides: str = "") -> bool:
         """Whether a running load may rely on the image's layers.
 
-        If `besides` is the image's prefix, one load does not count: that of the caller.
+        A caller that is itself loading an image passes that image's prefix as `besides`, so that
+        its own load does not count.
         """
         prefix = _parse_name(image).prefix
         own_loads = 1 if prefix == besides else 0
@@ -116,7 +122,7 @@ class BuiltImages:
         image = await self._engine.inspect_image(name)
         if image is None:
             return {}
-        if image.id == _parse_name(name).digest:  # the classic store
+        if image.id == _parse_name(name).digest:  # the classic image store, not containerd's
             return dict.fromkeys(chains(image.layers), 0)
         manifests = await self._engine.image_manifests(image.id)
         sizes = layer_sizes(next(iter(manifests), b""))
@@ -126,7 +132,8 @@ class BuiltImages:
     async def take(self, image: str, chunks: AsyncIterator[bytes]) -> None:
         """Load a client's archive, compressed or not, unless the image is here.  Raises SwarmError.
 
-        The uploads of a stack take turns, because each may use half of the free disk space.
+        A stack's uploads are loaded one at a time, because each may use half of the free disk
+        space.
         """
         prefix = _parse_name(image).prefix
         async with self._locks.setdefault(prefix, asyncio.Lock()):
@@ -154,14 +161,19 @@ class BuiltImages:
     async def export(self, image: str) -> AsyncGenerator[bytes, None]:
         """Yield the whole image as an archive for `take` or `docker load`. Raises SwarmError.
 
-        It is verified, since an engine may leave a layer out without an error.
+        The archive is verified, since an engine may leave a layer out without an error.
         """
         if (local_image := await self._engine.inspect_image(image)) is None:
             raise NotFoundError("image", image)
         # The classic image store first writes the whole archive to disk.
         is_classic = local_image.id == _parse_name(image).digest
-        if is_classic and (lacking := local_image.size_bytes - await self._measure_room()) > 0:
-            raise PreconditionError(f"to export it, free {size_text(lacking)} on the leader's disk")
+        if (
+            is_classic
+            and (missing_bytes := local_image.size_bytes - await self._measure_room()) > 0
+        ):
+            raise PreconditionError(
+                f"to export it, free {size_text(missing_bytes)} on the leader's disk"
+            )
         verifier = BuiltVerifier(image, _parse_name(image).digest, {}, sys.maxsize)
         async with contextlib.aclosing(self._engine.save_image(local_image.id)) as chunks:
             async for chunk in chunks:

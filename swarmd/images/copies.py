@@ -1,7 +1,8 @@
-"""Copies pinned images between any two nodes.  The receiver does not trust the sender.
+"""Copies images that are named by a digest or id between any two nodes.
 
-A node sends an image only after a manager has named the receiver in an `Offer`. A copy has no
-name in the engine, so each node keeps a list of its copies by digest.
+The receiver does not trust the sender, and verifies the archive against that digest. A node sends
+an image only after a manager has named the receiver in an `Offer`. A copy has no name in the
+engine, so each node keeps a list of its copies by digest.
 """
 
 import asyncio
@@ -53,10 +54,10 @@ class Wanted(msgspec.Struct, frozen=True, kw_only=True):
     """A node's request for the layers of a built image that it lacks."""
 
     image: str
-    #: The layers that it has; see `engine.built.chains`. This is not a set, which each process
-    #: would send in another order.
+    #: The chain ids of the layers that the node has; see `engine.built.chains`. This is a tuple,
+    #: because each process would send a set in another order.
     chains: tuple[str, ...]
-    #: Whether it can read gzip and zstd, which a node before 0.5 cannot.
+    #: Whether the node can read gzip and zstd, which swarmd before 0.5 cannot.
     can_decompress: bool = False
 
 
@@ -90,7 +91,7 @@ class Copies:
         self.arrivals = Arrivals()
 
     async def offer(self, offer: Offer) -> bool:
-        """Allow a node to copy an image. Return False if it is not here, or is not verifiable."""
+        """Allow a node to copy an image. Return False if the image is not here, or not verifiable."""
         local_image = await self._find_verifiable(offer.image)
         if local_image is None:
             return False
@@ -184,7 +185,7 @@ class Copies:
         copy = await self._find_copy(pinned_digest(image))
         if copy is None:
             return ""
-        # Earlier versions recorded whatever a manager sent.
+        # Earlier versions of swarmd recorded a manager's copy without checking its architecture.
         is_wrong = not copy.manifests and await self.platform_problem(image, copy.image_id)
         return "" if is_wrong else copy.image_id
 
@@ -202,7 +203,7 @@ class Copies:
         return f"its image is for {local_image.architecture}, not {machine}" if is_wrong else ""
 
     async def record(self, image: str, image_id: str, manifests: Sequence[bytes] = ()) -> None:
-        """Add a copy of a pinned image to the list, and drop those that were removed."""
+        """Add a copy of a pinned image to the list, and drop the entries of removed images."""
         async with self._write_lock:
             present_ids = await self._engine.list_images()
             copies = {
@@ -247,7 +248,8 @@ async def load_verified(engine: Engine, verifier: Rewriter, chunks: AsyncIterato
             async for chunk in chunks:
                 yield verifier.feed(chunk)
             yield verifier.finish()
-        except SwarmError as error:  # the HTTP client would report it as the engine's
+        except SwarmError as error:
+            # If it were raised here, the HTTP client would report it as an error of the engine.
             failures.append(error)
 
     try:

@@ -1,4 +1,9 @@
-"""Gets images for this node: from the registry, or from other nodes if they are shared."""
+"""Gets images for this node: from the registry, or from other nodes.
+
+An image is *shared* if nodes may copy it from each other, and *pinned* if it is named by a digest
+or an id, against which a copy can be verified.  A *built* image was built by a client and uploaded
+to the swarm, so no registry has it.
+"""
 
 import asyncio
 import contextlib
@@ -71,10 +76,10 @@ _NOT_KEPT = "no node sent this built image: start a node that has it, or deploy 
 
 
 def _describe_failure(what: str, error: SwarmError) -> str:
-    """Describe a failed call to a manager.
+    """Return the error of a call to a manager, prefixed with `what`.
 
-    An unreachable manager fails every call alike. Its error is returned without `what`, so that it
-    is shown only once.
+    The prefix is omitted if the manager is unreachable.  All calls to it then give the same text,
+    which the caller shows only once.
     """
     reason = str(error)[:_PROBLEM_CHARS]
     return reason if error.code is ErrorCode.UNREACHABLE else f"{what}: {reason}"
@@ -113,7 +118,8 @@ class Images:
         #: For each service id and tag, the spec version for which a manager sent a copy, and the id
         #: of that copy.
         self._copied_tags: dict[tuple[str, str], tuple[SpecKey, str]] = {}
-        #: Set on a manager. Tells whether the backups have a built image. Raises SwarmError.
+        #: A function that returns whether the backups contain a built image, or raises SwarmError.
+        #: It is None on a worker.
         self.is_backed_up: Callable[[str], Awaitable[bool]] | None = None
         #: The handlers for the calls of other nodes.
         self.handlers: dict[str, Handler] = {
@@ -128,7 +134,7 @@ class Images:
         }
 
     async def prune(self) -> None:
-        """Remove unneeded images, and hold those of fail-overs, until cancelled."""
+        """Remove unneeded images, and protect the images that a fail-over needs, until cancelled."""
         async with asyncio.TaskGroup() as group:
             group.create_task(self._pruner.run())
             group.create_task(self.built.run())
@@ -165,14 +171,16 @@ class Images:
     async def _fetch(self, pull: Pull, answered: Callable[[], None]) -> Pulled:
         if pull.image.startswith(BUILT):
             problems: list[str] = []
-            # A stack's images take turns, so that a layer which they share travels once.
+            # A stack's images are copied one at a time, so that a layer which they share is sent
+            # only once.
             stack_prefix = pull.image.rpartition("/")[0]
             async with self._locks.setdefault(stack_prefix, asyncio.Lock()):
                 image_id = await self._copy_from_any_node(pull, problems)
             if not (image_id or await self._restore_from_backups(pull, problems)):
                 raise EngineError(404, "; ".join([_NOT_KEPT, *dict.fromkeys(problems)]))
             return Pulled()
-        # A digest that a worker reported could name the copy of another service's image.
+        # Reuse an earlier copy only if the spec itself pins the image. A digest that a worker
+        # reported could name the copy of another service's image.
         if pull.is_shared and pull.is_pinned and (image_id := await self.copies.find(pull.image)):
             return Pulled(image_id=image_id)
         if is_mutable(pull.image):  # The task runs the present image if the pull fails.
@@ -184,9 +192,8 @@ class Images:
         except NoRoomError:
             if is_mutable(pull.image) or not await self._engine.inspect_image(pull.image):
                 raise
-            pulled = (
-                await get_image()
-            )  # The engine already has the image, so it takes no more room.
+            # The engine already has the image, so it takes no more room.
+            pulled = await get_image()
         image = await self._engine.inspect_image(pulled.image_id or pull.image)
         if image and image.id not in ids_before:
             await self._pruner.record(image, pull, is_expected=True)
@@ -335,7 +342,7 @@ class Images:
 
     async def _copy_from(self, address: str, pull: Pull) -> str:
         request = Pull(image=pull.image, version=pull.version)
-        # A connection of its own, so that heartbeats do not wait behind the archive.
+        # Use a separate connection, so that heartbeats do not wait behind the archive.
         async with (
             RpcConnection(await self._managers.dial(address, methods.RPC)) as link,
             contextlib.aclosing(link.stream(methods.COPY_IMAGE, pack(request))) as items,
@@ -355,22 +362,27 @@ class Images:
         identity = self._identity()
         try:
             if node.id == identity.node_id:
-                has_it = await self.copies.offer(offer)
+                has_image = await self.copies.offer(offer)
             else:
                 link = await self._peers.to_node(node, identity.advertise_address)
                 answer = await link.call(
                     methods.OFFER_IMAGE, pack(offer), timeout_s=_OFFER_TIMEOUT_S
                 )
-                has_it = unpack(answer, bool)
+                has_image = unpack(answer, bool)
         except SwarmError as error:
             extra = {"node": node.id, "reason": str(error)[:_PROBLEM_CHARS]}
             log.info("skipping a node as a source of an image", extra=extra)
             return None
         address = address_of(node, identity.advertise_address)
-        return Source(node_id=node.id, hostname=node.hostname, address=address) if has_it else None
+        return (
+            Source(node_id=node.id, hostname=node.hostname, address=address) if has_image else None
+        )
 
     async def list_pre_pulling(self, key: SpecKey) -> list[str]:
-        """Ask the leader which nodes pre-pull a spec. Only a manager may. See `sources.Planned`."""
+        """Ask the leader which nodes pull a spec's image ahead of its update.
+
+        Only a manager may ask. This method serves as `sources.Planned`.
+        """
         answer = await self._ask_leader(methods.PRE_PULL_NODES, pack(Search(version=key)))
         return unpack(answer, list[str])
 
@@ -383,7 +395,10 @@ class Images:
         return unpack(await link.call(methods.PRE_PULL, pack(pull), timeout_s=None), str)
 
     async def _hold_on(self, node: Node, pulls: Sequence[Pull]) -> list[bool]:
-        """Make a node hold those of the images that it has. See `survey.HoldOn`."""
+        """Make a node protect these images from prunes, and return whether it has each of them.
+
+        This method serves as `survey.HoldOn`.
+        """
         identity = self._identity()
         if node.id == identity.node_id:
             return await self.held.hold_for_leader(pulls)
@@ -409,7 +424,7 @@ class Images:
         return ""
 
     async def ensure_on(self, node: Node, pull: Pull) -> NodeImage:
-        """Have a node pull an image as its policy says, and return what it has then."""
+        """Make a node pull an image if the pull policy asks for it, and describe the node's image."""
         timeout_s = _OFFER_TIMEOUT_S if pull.policy is PullPolicy.NEVER else _PULL_TIMEOUT_S
         try:
             async with asyncio.timeout(timeout_s):

@@ -1,6 +1,8 @@
 """Keeps `docker image prune` from removing the images that this node needs for a fail-over.
 
-A prune spares an image that a container uses, so each held image gets a container, its holder.
+A prune spares an image that a container uses, so each held image gets a container, its *holder*. An
+image is held for an *owner*: the mirror of a volume, or the leader. The leader's request is a
+*lease*, which expires unless the leader repeats it.
 """
 
 import asyncio
@@ -20,7 +22,8 @@ _CHECK_INTERVAL_S: Seconds = 30.0
 #: How long the leader's request to hold images lasts. It has to expire, because a new leader does
 #: not know which nodes its predecessor has asked.
 LEASE_S: Seconds = 300.0
-#: The owner of a held image is a mirror's id, or one of these two texts, which are no valid ids.
+#: The owner of a held image is a mirror's id, or one of these two texts, which cannot be mistaken
+#: for ids.
 _LEADER = "the leader"
 _FORMER_PROCESS = "a former process"
 
@@ -44,16 +47,21 @@ class HeldImages:
         #: The references of the held images, by their owner.
         self._references: dict[str, frozenset[str]] = {}
         self._expires_at: dict[str, Seconds] = {}
+        #: Whether `_adopt` has looked for the holders that the previous swarmd process left.
         self._has_adopted = False
         self._may_have_holders = False
         self._last_error = ""
         #: the references whose holders could not be created at the last attempt
         self._unheld = frozenset[str]()
+        #: Wakes `run` to create and remove holders.
         self._bell = Bell()
         self._lock = asyncio.Lock()
 
     async def hold(self, owner: str, pulls: Sequence[Pull]) -> list[bool]:
-        """Replace the owner's images, and return which of them are here.  Raises EngineError."""
+        """Replace the images that are held for `owner`, and return whether the engine has each.
+
+        Raises EngineError.
+        """
         references = [await self._locate(pull) for pull in pulls]
         present = frozenset(filter(None, references))
         if present != self._references.get(owner, frozenset()):
@@ -82,7 +90,11 @@ class HeldImages:
         return pack(await self.hold_for_leader(unpack(payload, list[Pull])))
 
     def on_containers_changed(self) -> None:
-        """Check the holders at once: `docker system prune` removes images right after containers."""
+        """Check the holders at once.
+
+        `docker system prune` removes containers, including the holders, and right afterwards
+        removes unused images.
+        """
         if self._may_have_holders:
             self._bell.ring()
 

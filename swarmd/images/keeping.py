@@ -1,7 +1,8 @@
 """Keeps each image that no registry has on several nodes, which are called its keepers.
 
-A manager asks the nodes which images they have, and makes them copy those that they lack. It does
-that in a loop while it leads, and when a client asks.
+Such an image was either *built* by a client and uploaded, or is *shared*: a local image of a node
+that other nodes may copy. A manager asks the nodes which images they have, and makes them copy the
+missing images. The leader does this in a loop, and a manager also does it when a client asks.
 """
 
 import asyncio
@@ -37,12 +38,12 @@ log = logging.getLogger(__name__)
 PERIOD_S: Seconds = 30.0
 #: How long one node may take to list its images.
 _LIST_TIMEOUT_S: Seconds = 10.0
-#: How long all nodes together may take for that.
+#: How long all nodes together may take to list their images.
 _ALL_LISTS_TIMEOUT_S: Seconds = 60.0
 #: How long one copy may take.
 _COPY_TIMEOUT_S: Seconds = 3600.0
-#: How long the first copies of an image wait for tasks that are still fetching it, so that the two
-#: do not compete.
+#: The longest that the first copies of an image wait while tasks are still fetching that image.
+#: They wait so as not to slow those tasks down.
 _MAX_DELAY_S: Seconds = 300.0
 _PROBLEM_CHARS = 200
 
@@ -59,11 +60,11 @@ class _KeepRequest(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Kept(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
-    """Where an image is."""
+    """The nodes that have an image, and the reasons why it has too few copies."""
 
-    #: The host names of the nodes that have it.
+    #: The host names of the nodes that have the image.
     nodes: list[str]
-    #: why it has fewer copies than it should
+    #: Why the image has fewer copies than it should. It is empty if there are enough.
     problems: list[str]
 
 
@@ -96,7 +97,11 @@ class Keeping:
                 group.create_task(self._keep_shared_images(store, *self._calls))
 
     async def _keep_shared_images(self, store: Store, hold_on: HoldOn, pull_on: PullOn) -> None:
-        """Copy images to the nodes that lack them. Surveys continue during a slow copy."""
+        """Copy shared images to the keepers that lack them.
+
+        The survey, which asks the nodes for their images, runs in its own task, so that a slow copy
+        does not delay it.
+        """
         survey = ImageSurvey(store, hold_on)
         logged_problems: dict[SpecKey, list[str]] = {}
         async with asyncio.TaskGroup() as group:
@@ -131,7 +136,8 @@ class Keeping:
             images = list_spared_builds(view)
             new_images = set(images).difference(logged_problems)
             if new_images and delay_s < _MAX_DELAY_S and is_fetching(view, new_images):
-                # Leave out the new images for now. `logged_problems` has a key for each older one.
+                # Leave out the new images for now. An image is not new if it has a key in
+                # `logged_problems`.
                 images = [image for image in images if image in logged_problems]
                 delay_s += PERIOD_S
             else:
@@ -165,7 +171,7 @@ class Keeping:
         )
 
     async def copy_here(self, view: View, image: str) -> None:
-        """Bring the image to this manager, which may be none of its keepers.  Raises SwarmError."""
+        """Copy the image to this manager, even if it is not a keeper.  Raises SwarmError."""
         if await self._built.has(image):
             return
         this_node = view.node(self._identity().node_id)

@@ -1,6 +1,7 @@
 """The leader's loop that has nodes pull an update's image before the first old task stops.
 
-The update pass starts the wait and enforces its timeout.  A new leader repeats the pulls.
+The code that updates services starts the wait for these pulls, and enforces its timeout. A new
+leader repeats the pulls.
 """
 
 import asyncio

@@ -1,10 +1,11 @@
-"""Frees the engine's disk: first of images, as `ImageNeeds` decides, and then of kept logs.
+"""Frees the engine's disk: first of images, as `ImageNeeds` decides, and then of old task logs.
 
-Only images that swarmd has brought are candidates: built images, and those in this node's list of
-pulled images. If that list is lost, its images stay.
+Only images that swarmd has brought may be removed: images that clients have built, and images in
+this node's list of pulled images. If that list is lost, its images stay. An image is *spared* while
+a spec needs it, or while it is new and its spec may be yet to come.
 
-The list also has the extra names under which the node keeps local images for rollbacks. Such a name
-is removed as soon as no spec needs its image.
+The list also has *kept names*: extra names that `Engine.keep_image` gives to local images, so that
+a rollback still finds them. A kept name is removed as soon as no spec needs its image.
 """
 
 import asyncio
@@ -36,7 +37,7 @@ log = logging.getLogger(__name__)
 PERIOD_S: Seconds = 60.0
 #: The delay between a build's arrival and the next prune, so that the engine first starts its task.
 _ARRIVAL_DELAY_S: Seconds = 3.0
-#: A node with enough room asks the leader only once in this many periods.
+#: A node with enough free disk space asks the leader only once in this many periods.
 _REVIEW_PERIODS = 10
 #: How long a caller that needs room waits for the leader's answer.
 _MAX_WAIT_S: Seconds = 30.0
@@ -48,7 +49,7 @@ class _PulledImage(msgspec.Struct, frozen=True, kw_only=True):
     """An image that a pull added to the engine."""
 
     reference: str
-    #: Its tags after the pull. Any other tag was added by somebody else.
+    #: The image's tags after the pull. Any other tag was added by somebody else.
     tags: tuple[str, ...]
     #: The disk usage in percent above which it may be removed. It is 0 for a name from
     #: `Engine.keep_image`.
@@ -94,6 +95,7 @@ class Pruner:
         self._spared_until: dict[str, Seconds] = {}
         #: The lowest threshold in the leader's last answer.
         self._lowest_threshold = DEFAULT_PRUNE_AT
+        #: Wakes `run` before its period has passed.
         self._bell = Bell()
         self._removal_lock = asyncio.Lock()
 
@@ -121,7 +123,11 @@ class Pruner:
         self._spared_until[key] = asyncio.get_running_loop().time() + GRACE_S
 
     async def record(self, image: EngineImage, pull: Pull, *, is_expected: bool = False) -> None:
-        """Note that a pull added this image.  If `is_expected`, its spec may be yet to come."""
+        """Add a pulled image to the list.
+
+        If `is_expected`, the image is spared for a while, because its spec may not be committed
+        yet.
+        """
         if is_expected:
             self._expect(image.id)
         prune_at = pull.prune_at or DEFAULT_PRUNE_AT
@@ -174,12 +180,16 @@ class Pruner:
                 return
 
     async def _prune_briefly(self) -> None:
-        with contextlib.suppress(SwarmError, OSError):  # `run` reports it
+        """Prune for at most `_MAX_WAIT_S`, and ignore failures."""
+        with contextlib.suppress(SwarmError, OSError):  # `run` logs such errors
             async with asyncio.timeout(_MAX_WAIT_S):
                 await self.prune()
 
     async def free_for_pull(self) -> bool:
-        """Remove the least useful image or log. Return False if none can go, or the leader is away."""
+        """Remove the least useful image or log, to make room for a pull.
+
+        Return False if nothing can be removed, or if the leader does not answer.
+        """
         with contextlib.suppress(SwarmError, OSError):
             async with asyncio.timeout(_MAX_WAIT_S):
                 return await self._remove_one(NEVER_PRUNE) or await self._drop_logs(is_pull=True)
@@ -201,9 +211,10 @@ class Pruner:
         return await self._logs.drop_oldest(space)
 
     async def list_unrecorded(self) -> list[EngineImage]:
-        """Return the services' former registry images that are not in the list, the largest first.
+        """Return old images of the services that the pruner may not remove, the largest first.
 
-        Raises SwarmError.
+        These came from a service's repository, and no spec needs them, but they are missing from
+        the list of pulled images. Raises SwarmError.
         """
         unrecorded_ids = [
             listed_id
@@ -224,14 +235,14 @@ class Pruner:
             return []
         needs = await self._fetch_needs(candidates)
         unneeded_ids = candidates.keys() - await self._find_spared(needs.spared, candidates)
-        repositories = set(map(_get_repository, needs.spared))
-        former = [
+        needed_repositories = set(map(_get_repository, needs.spared))
+        former_images = [
             images[key]
             for key in unneeded_ids
             if needs.is_pruned(candidates[key].reference)
-            and _get_repository(candidates[key].reference) in repositories
+            and _get_repository(candidates[key].reference) in needed_repositories
         ]
-        return sorted(former, key=lambda image: (-image.size_bytes, image.id))
+        return sorted(former_images, key=lambda image: (-image.size_bytes, image.id))
 
     async def _remove_one(self, percent: float, loading_prefix: str = "") -> bool:
         """Remove the least useful image, and return whether there was one.
@@ -271,7 +282,11 @@ class Pruner:
         return await self._engine.remove_image(key)
 
     async def _may_remove(self, key: str, entry: _PulledImage | None, loading_prefix: str) -> bool:
-        """Whether no load relies on the image, and nobody has given it another tag."""
+        """Whether the image may be removed as far as this node is concerned.
+
+        A built image has no `entry`, and stays while a running load may rely on its layers. A
+        pulled image stays if somebody has given it another tag.
+        """
         if entry is None:
             return bool(
                 self._built and built_parts(key) and not self._built.is_loading(key, loading_prefix)
@@ -319,7 +334,11 @@ class Pruner:
         return unpack(answer, ImageNeeds)
 
     async def _mark_disposable(self, expiring: Container[str], lasting: Container[str]) -> None:
-        """Mark the images that came for a stack with a TTL, and unmark those that others now use."""
+        """Update `is_disposable` in the list of pulled images.
+
+        A new image is marked if a stack with a TTL needs it. The mark is removed as soon as another
+        spec needs the image.
+        """
         changed = {}
         for key, entry in self._pulled.items():
             is_new = key in self._spared_until and key in expiring

@@ -16,7 +16,8 @@ from swarmd.ports import DiskSpace, Seconds
 
 _T = TypeVar("_T")
 
-#: Old images are removed to keep this much of a disk free. For a small disk, it is a tenth.
+#: The reserve: old images are removed to keep this much of a disk free. On a small disk, the
+#: reserve is a tenth of the disk.
 _RESERVE_BYTES = 2 << 30
 #: A pull may use the reserve, because a fail-over may depend on the pull. It is aborted when less
 #: than 1/8 of the reserve is free.
@@ -62,7 +63,8 @@ class PullGuard:
         """Run `pull`, and return its result. Raises EngineError, also if the image does not fit."""
         try:
             space_before = await self._make_room()
-        except OSError:  # such as the folder of an engine in another mount namespace
+        except OSError:
+            # The disk cannot be measured, for example if the engine is in another mount namespace.
             return await pull()
         if is_exhausted(space_before):
             raise _make_refusal(space_before)
@@ -73,7 +75,7 @@ class PullGuard:
                 try:
                     return await pull()
                 except Exception as error:
-                    failure = error  # It is raised below, or the group would wrap it.
+                    failure = error  # Raise it below, to avoid the group's ExceptionGroup.
                 finally:
                     watcher.cancel()
         except TimeoutError:

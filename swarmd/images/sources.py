@@ -1,8 +1,11 @@
-"""A manager's answers about images: its own copies, other sources, and which are still needed.
+"""Answers, on a manager, a node's requests about images.
 
-Nodes trust a manager's archive. It is saved by image id, so it contains no tags. Other nodes are
-sources only for an image that the spec pins, or that `StoredSpec.shared_image` names.
-`StoredSpec.digest` is not enough, because a worker may have reported it.
+A node may ask for the manager's copy of an image, for another node that has the image (a *source*),
+or for the images that are still needed.
+
+Nodes trust a manager's archive. The archive is saved by image id, so it contains no tags. Other
+nodes are sources only for an image that the spec pins by digest, or that `StoredSpec.shared_image`
+names. `StoredSpec.digest` is not enough, because a worker may have reported it.
 """
 
 import asyncio
@@ -71,14 +74,14 @@ class Source(msgspec.Struct, frozen=True, kw_only=True):
 OfferOn = Callable[[Node, Offer], Coroutine[None, None, Source | None]]
 #: Returns the id of this node's copy of a pinned image, or "".
 FindCopy = Callable[[str], Awaitable[str]]
-#: Returns the ids of the nodes in the pre-pull of a spec. Raises SwarmError.
+#: Returns the ids of the nodes that pull a spec's image ahead of its update. Raises SwarmError.
 Planned = Callable[[SpecKey], Awaitable[Collection[str]]]
 
 
 def answer_needed(view: View, payload: bytes) -> bytes:
-    """Answer the short names of images with the references to them that specs use.
+    """Take a set of images' short names, and return the references to them that specs use.
 
-    If `RANKED` is among the names, the answer is their `ImageNeeds` instead.
+    If `RANKED` is among the names, the answer is the images' `ImageNeeds` instead.
     """
     names = unpack(payload, frozenset[str])
     return pack(rank_images(view, names) if RANKED in names else needed(view, names))
@@ -172,9 +175,9 @@ async def permitted_spec(view: View, planned: Planned, node_id: str, key: SpecKe
 
 
 def _is_keeper(view: View, stored: StoredSpec, node_id: str) -> bool:
-    """Whether the node keeps the spec's shared image.
+    """Whether the node is one of those that keep a spare copy of the spec's shared image.
 
-    While there are too few copies, twice as many nodes count, so that they can stand in for keepers
+    While there are too few copies, twice as many nodes count, so that they can stand in for nodes
     that fail.
     """
     service = view.services()[stored.service_id]

@@ -1,4 +1,9 @@
-"""The leader's loop that has nodes hold the images that no registry has, and records where they are."""
+"""The leader's loop that finds out which nodes have the images that no registry has.
+
+In one *survey*, the leader asks nodes for these images, and records the answers in the store. A
+node that has such an image *holds* it: it protects the image from `docker image prune` for a
+limited time, its *lease*. The *keepers* are the nodes that should have a spare copy.
+"""
 
 import asyncio
 import logging
@@ -32,7 +37,8 @@ log = logging.getLogger(__name__)
 _SHORT_INTERVAL_S: Seconds = 10.0
 #: The interval at all other times.
 _LONG_INTERVAL_S: Seconds = 30.0
-#: A new image is recorded once it is on two nodes, or after this time, which allows for its copies.
+#: The nodes of a new image are recorded once the image is on two nodes, or else after this time,
+#: which suffices for making its copies.
 _FIRST_COPIES_S: Seconds = 40.0
 #: How long one node may take to answer.
 _NODE_TIMEOUT_S: Seconds = 20.0
@@ -40,7 +46,8 @@ _NODE_TIMEOUT_S: Seconds = 20.0
 _SURVEY_TIMEOUT_S: Seconds = 60.0
 _MAX_RECORDED_NODES = 32
 
-#: Makes a node hold those of the images that it has, and returns which it has. Raises SwarmError.
+#: Makes a node hold each of the images that it has, and returns for each image whether the node has
+#: it. Raises SwarmError.
 HoldOn = Callable[[Node, Sequence[Pull]], Awaitable[Sequence[bool]]]
 #: For each spec version and each node that answered, whether the node has the image.
 Sightings = Mapping[SpecKey, Mapping[NodeID, bool]]
@@ -53,8 +60,9 @@ class ImageSurvey:
         self._store = store
         self._hold_on = hold_on
         self._sightings: Sightings = {}
+        #: Wakes `wait` when a survey has ended.
         self._bell = Bell()
-        #: the nodes that may hold something for this leader
+        #: the nodes that may be holding an image at this leader's request
         self._nodes_with_leases: set[NodeID] = set()
         self._first_seen_at: dict[SpecKey, Seconds] = {}
 
@@ -83,7 +91,7 @@ class ImageSurvey:
         return self._sightings
 
     async def _survey(self) -> bool:
-        """Do one round.  Returns whether an image waits for its first record or its second node."""
+        """Do one survey.  Return whether an image is not recorded yet, or lacks a second copy."""
         await self._record({})  # First record which images may be copied.
         view = self._store.view()
         specs = list_local_specs(view)
@@ -164,8 +172,8 @@ class ImageSurvey:
 def _list_held_specs(view: View) -> list[StoredSpec]:
     """Return the specs whose images nodes should hold.
 
-    They include the images of an undo, which are held where they are, but neither copied nor
-    recorded.
+    They include the specs that an undo of a release would restore. The images of those specs are
+    held where they are, but neither copied nor recorded.
     """
     specs = (*list_local_specs(view), *list_saved_specs(view))
     return list({_get_key(stored): stored for stored in specs}.values())
@@ -183,7 +191,10 @@ def _list_useful(view: View, stored: StoredSpec, answers: Mapping[NodeID, bool])
 def _list_nodes(
     view: View, stored: StoredSpec, answers: Mapping[NodeID, bool]
 ) -> tuple[NodeID, ...]:
-    """Return the nodes to record. A node that did not answer stays while the others are too few."""
+    """Return the nodes to record as having the spec's image.
+
+    A recorded node that did not answer stays in the list if fewer than `COPIES` others have it.
+    """
     nodes = _list_useful(view, stored, answers)
     if len(nodes) < COPIES:
         silent = (node_id for node_id in stored.image_nodes or () if node_id not in answers)
