@@ -6,7 +6,7 @@ writes in a dry run.  Images and files then go to the nodes without touching a t
 commits all specs in one write.  The objects are written one by one only if the daemon cannot commit
 a whole deployment, or if the deployment is too large.
 
-A *project* is a stack that `swarmd up` deploys with Docker Compose's semantics.  A *revision* is one
+A *project* is a stack that `swarmd up` deploys with Compose's semantics.  A *revision* is one
 entry in a stack's history.  A *take-over* replaces containers that Docker Compose has started.
 
     files     loads the Compose files, with the .env and env_files beside them

@@ -204,7 +204,8 @@ class Execution:
             )
         writes = step.writes
         if switch and switch.is_led:
-            # The leader runs this take-over, and itself pins each replica to the node with its data.
+            # The leader runs this take-over.  It pins each replica to a node itself, once the data
+            # is there.
             writes = tuple(write for write in writes if not isinstance(write, steps.SetHome))
 
         def write_all(client: Client, messages: Messages) -> list[str]:

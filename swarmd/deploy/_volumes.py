@@ -125,7 +125,7 @@ def update_stores(client: Client, step: UpdateStores) -> list[str]:
 
 
 def adopt_volume(client: Client, step: AdoptVolume, messages: Messages) -> None:
-    """Give an anonymous volume a name.  The task keeps writing to the volume until it is replaced."""
+    """Give an anonymous volume a name.  Its task keeps using it until the task is replaced."""
     body = {"Volume": step.volume, "Name": step.name, "IsSetAside": step.is_set_aside}
     response = client.post(path("swarmd", "tasks", step.task_id, "volumes"), body)
     given_name = cast("api.Volume", response)["Name"]

@@ -27,7 +27,10 @@ _ADVICE = r"(`swarmd [^`]*`|(?m:^ *swarmd .*)|the grant \S+)"
 
 
 def name_project(url: str, given: str) -> str:
-    """Return the given name, or else the repository's.  A commit never chooses its stack."""
+    """Return the given project name, or else the repository's name.
+
+    The commit's own files never choose the name, and so cannot deploy to another stack.
+    """
     name = given or normalize_name(re.split("[/:]", url.rstrip("/"))[-1].removesuffix(".git"))
     if not name or name != normalize_name(name):
         raise InvalidArgumentError(
@@ -70,10 +73,11 @@ def open_checkout(root: Path, asked: Asked, variables: str) -> Project:
 def mask_variables(message: str, variables: str) -> str:
     """Replace the values of the variables in a message by their names.
 
-    Refusals and warnings are stored and sent to receivers, so they must not quote these values.
+    `variables` is text in the format of a `.env`.  Refusals and warnings are stored, and sent out
+    as notifications, so they must not quote these values.
     """
     parts = re.split(_ADVICE, message)  # the even parts are prose, the odd ones advice
-    with contextlib.suppress(InvalidArgumentError):  # then no value was used
+    with contextlib.suppress(InvalidArgumentError):  # unparsable variables were never used
         values = parse_as_compose(variables, {}, name=".env", warn=lambda _: None)
         for name, value in sorted(values.items(), key=lambda item: -len(item[1])):
             if len(value) >= _MIN_MASKED_CHARS:
@@ -133,7 +137,7 @@ class _Checkout(Project):
 
 
 def _check_variables(loaded: compose.Loaded) -> None:
-    """Refuse unset variables.  A warning would come too late: an empty password must not go live."""
+    """Refuse unset variables, so that an empty password is never deployed."""
     for note in loaded.notes:
         if note.text.endswith(EMPTIED_NOTE):
             _refuse(note.text)

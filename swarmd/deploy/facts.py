@@ -94,7 +94,7 @@ class ClientFacts:
         except ApiError as error:
             if error.status != HTTPStatus.FORBIDDEN:
                 raise
-            return None  # the rehearsal names all missing grants
+            return None  # the dry run will name all missing grants
         return next((node.get("Volumes", []) for node in nodes if "ImageID" in node), None)
 
     def fetch_folder_state(self, volume: str, node_id: str) -> FolderState:
@@ -179,7 +179,8 @@ def look_at(client: Client, stack: str, ignored_nodes: Collection[str] = ()) -> 
         )
 
     fetch_places = functools.cache(lambda: fetch_project(client, stack).places)
-    # The answers are cached, so that planning again after the build chooses the same homes.
+    # The leader chooses the node for the project's data.  Its answers are cached, so that planning
+    # again after the build chooses the same nodes.
     ask_leader = functools.cache(functools.partial(_ask_leader, client, stack, fetch_versions))
     specs = (service["Spec"] for service in stack_services(client, stack))
     services = {spec["Name"]: spec for spec in specs if not is_one_off(spec["Labels"])}
@@ -254,6 +255,7 @@ def fetch_last_specs(client: Client, stack: str, names: set[str]) -> dict[str, a
     def fetch_objects(number: int) -> list[answers.Member]:
         return cast("answers.Revision", client.get(f"{target}/{number}", {"specs": "1"}))["Objects"]
 
+    # A change without an id is a removal.  The revision before it has the service's last spec.
     last_revision_by_service = {
         changed["Name"]: previous["Number"]
         for previous, revision in itertools.pairwise(revisions)

@@ -94,7 +94,9 @@ def scan_folder(
 def _uncover_parts(
     root: Path, covered: Collection[str], parts: Collection[str]
 ) -> tuple[set[str], set[str]]:
-    """Uncover the folders that lead to one of the `parts`.
+    """Make the scan enter the covered folders that lead to one of the `parts`.
+
+    A path is *covered* if another mount hides it, and the scan normally does not enter it.
 
     Return the paths that stay covered, and the entries of the uncovered folders that the scan must
     skip because they lead to no part.
@@ -117,7 +119,10 @@ def _uncover_parts(
 
 
 def _drop_placeholders(scan: Scan, folder: Folder) -> None:
-    """Drop placeholders if they are the only files: a database needs an empty directory."""
+    """Drop placeholder files, such as `.gitkeep`, if the folder has no other files.
+
+    A database refuses to initialize a directory that is not empty.
+    """
     files = [name for name, entry in scan.entries.items() if not is_directory(entry)]
     if not folder.file_name and all(name.rpartition("/")[2] in PLACEHOLDERS for name in files):
         for name in files:

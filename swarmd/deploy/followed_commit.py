@@ -51,7 +51,9 @@ def deploy_commit(host: str, root: Path, job: FollowerJob, spec: BranchSpec) -> 
 
 
 def send_commit(host: str, root: Path, job: FollowerJob, spec: BranchSpec) -> FollowerResult:
-    """Send the project as `swarmd up` does, unless it is unchanged, refused or held.
+    """Deploy the commit's project as `swarmd up` does, unless it is unchanged or refused.
+
+    If the job is cautious, a commit that puts data at risk is *held*: it is not deployed either.
 
     Raises SwarmError or OSError if another attempt may succeed.
     """
@@ -60,7 +62,8 @@ def send_commit(host: str, root: Path, job: FollowerJob, spec: BranchSpec) -> Fo
         result = repeat_while_outdated(lambda: _send(host, root, job, spec), SILENT.warn)
     except (SwarmError, OSError, UnicodeError) as error:
         message = str(error).encode(errors="replace").decode()
-        if message.endswith(_PRUNING_UP):  # a renamed service needs a home, which a person gives
+        if message.endswith(_PRUNING_UP):
+            # A renamed service takes over the old one's data, which a person has to deploy by hand.
             command = _describe_manual_deployment(job, spec, "--remove-orphans")
             message = message.removesuffix(_PRUNING_UP) + command
         elif _ONE_TIME_FLAGS.search(message):

@@ -26,13 +26,14 @@ OnProgress = Callable[[Operation], None]
 class Target:
     """A volume, as `POST /swarmd/operations` names it (docs/reference/api.md)."""
 
-    #: The name of a slot, a service or a volume.
+    #: The name of a slot (one replica, such as `db.1`), a service or a volume.
     slot: str
     #: The volume's name, or its mount's target.  It may be empty if the service has only one
     #: volume.
     volume: str = ""
     node: str = ""
-    #: Whether no service mounts the volume yet.  `slot` then names the slot whose home gets it.
+    #: Whether no service mounts the volume yet.  `slot` then names the replica that will mount it,
+    #: and the volume is created on that replica's node.
     is_undeployed: bool = False
     #: the placement constraints of the services that will mount it
     constraints: Sequence[str] = ()
@@ -49,7 +50,7 @@ def import_volume(
     """Import an archive into the volume atomically, and return the finished operation.
 
     With `replace`, the volume may already have files, which are then kept in another volume.
-    Tasks that mount it stop for the switch.  Raises SwarmError.
+    Tasks that mount the volume stop while the new data is put in place.  Raises SwarmError.
     """
     request = {"Action": "import", "Replace": replace, "SizeBytes": source.size_bytes}
     transfer = _Transfer(client, target, request, on_progress)
@@ -81,7 +82,8 @@ def export_volume(
 def _locate_kept_copy(client: Client, target: Target) -> Target:
     """Add the node to a target such as NAME-before-TIME, if only one node has that volume.
 
-    Without a node the leader takes the slot's home, which may have changed since.
+    Such a volume is an old copy that was set aside.  Without a node, the leader would look on the
+    node that has the service's data now, and the data may have moved since.
     """
     if target.node or not KEPT_SUFFIX.search(target.slot):
         return target
@@ -149,7 +151,7 @@ class _Transfer:
                 next_check = Deadline(_PROGRESS_INTERVAL_S)
 
     def _check_failure(self) -> None:
-        with contextlib.suppress(ApiError, UnavailableError):  # a copy outlasts an election
+        with contextlib.suppress(ApiError, UnavailableError):  # a transfer survives an election
             self._fetch_operation()
 
     def _fetch_operation(self) -> Operation:

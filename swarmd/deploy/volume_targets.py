@@ -1,4 +1,8 @@
-"""Finds the volume that a project's short name means, also before the project is deployed."""
+"""Finds the volume that a project's short name means, also before the project is deployed.
+
+For example, `db` may stand for the volume `shop_data` of `shop_db.1`.  Such a replica is a *slot*,
+and the node that has its volumes is its *home*.
+"""
 
 import posixpath
 from collections.abc import Sequence
@@ -146,12 +150,12 @@ def _plan_target(
     root = find_roots(loaded).get(path)
     # An imported folder gets a volume of its own, unless it shares that of a mounted parent folder.
     gets_own_volume = is_import and root == path
-    own_volume = (
+    imported_volume = (
         f"{project.name}_{name_data_directory(loaded.folder, path)}" if gets_own_volume else ""
     )
 
     def has_volume(volume: str) -> bool:
-        return volume == own_volume or swarm.has_volume(volume)
+        return volume == imported_volume or swarm.has_volume(volume)
 
     disk = Disk(look=read_mount, is_file=project.is_file, leads_out=project.leads_out)
     layout = decide_layout(loaded, project.name, swarm, disk, has_volume)

@@ -1,7 +1,10 @@
-"""Puts a project's plan and progress into the words of its Compose file.  Pure.
+"""Rewrites the messages about a project's plan and progress with the names of its Compose file.
 
-Whatever is not marked as a `Remark` is shown, so that no new warning is hidden by default.
-Commands keep the swarm's names, and so do the volumes in a warning: the user has to type those.
+For example, the service `shop_web` becomes `web`.  Commands keep the swarm's full names, and so do
+the volumes in a warning, because the user has to type those.  This module does no I/O.
+
+A `Remark` is a line that is shown in full only in verbose mode, and a `Risk` is a line that is
+shown as a warning.  Any other line is always shown, so that no new warning is hidden by default.
 """
 
 import itertools
@@ -66,8 +69,8 @@ class FileNames:
     paths: Mapping[str, str] = field(default_factory=dict)
     #: the `deploy.labels` that the file gives each service
     labels: Mapping[str, Collection[str]] = field(default_factory=dict)
-    #: the networks, volumes, secrets and configs whose whole name is written in the file; None
-    #: if the file is not at hand, so that any name may be such a one
+    #: The networks, volumes, secrets and configs whose full name is written in the file.  It is
+    #: None if the file is not available, and any name may then have been written in full.
     explicit: Collection[str] | None = None
 
     @classmethod
@@ -212,9 +215,9 @@ def _merge_images(warnings: Iterable[str]) -> Iterator[str]:
 
 
 def word_differences(names: FileNames, differences: Sequence[Json]) -> list[Json]:
-    """Return a forecast in the file's words, without the objects and labels that swarmd adds.
+    """Return a dry run's differences with the file's names, without what swarmd adds itself.
 
-    If an object gets a `Summary`, that is shown instead of its fields.
+    If an object gets a `Summary`, the summary is shown instead of the object's fields.
     """
     shown = [difference for difference in differences if not _is_implied(names, difference)]
     if not any(difference["Action"] for difference in shown):
@@ -278,7 +281,8 @@ def _is_internal(change: Json, written: Collection[str]) -> bool:
     label = change["Field"].removeprefix(_LABELS).removeprefix("labels.")
     if label in written:
         return False
-    # `up` only adds or removes its labels.  If a value changes, a file sets the label, or once did.
+    # `up` only adds or removes its own labels.  If a label's value changes, a Compose file sets
+    # that label or once did, so the change is shown.
     is_automatic = None in (change["Before"], change["After"]) or label == SHARED_HOME
     is_record = label.startswith(_INTERNAL_PREFIX) or bool(settings.home_service(label))
     return is_record or (label in _MANAGED_LABELS and is_automatic)
@@ -317,7 +321,7 @@ def _word_mount(names: FileNames, text: str) -> str:
         return rest
     shown = names.name_volume(source)
     if source.startswith(f"{names.stack}_{DATA_DIRECTORY}"):
-        rest, _, options = rest.partition(" {")  # the options are not the file's
+        rest, _, options = rest.partition(" {")  # swarmd, not the file, has added the options
         subpath = _SUBPATH.search(options)
         if subpath and not source.endswith(FILE_SUFFIX):
             shown += f"/{json.loads(subpath[1])}"

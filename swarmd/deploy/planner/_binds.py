@@ -1,4 +1,9 @@
-"""Finds the host paths of the mounts that remain bind mounts."""
+"""Finds the host paths of the mounts that remain bind mounts.
+
+Most paths of a project are uploaded or become volumes.  The others are mounted from the node, so
+their paths on that node are needed.  They come from the deployed or removed services, or from the
+project's containers under Docker Compose.
+"""
 
 import msgspec
 
@@ -40,7 +45,7 @@ def plan_binds(
 def _find_only_origin(facts: Facts, stack: str, swarm: Swarm) -> Origin | None:
     """Return the project's installation under Compose, if exactly one node has one.
 
-    Its stopped containers still tell the paths after a take-over.
+    Even after a take-over, Compose's stopped containers show which host paths they mounted.
     """
     answer = facts.find_installations(stack)
     if not answer:

@@ -38,7 +38,7 @@ class AwaitOverlay(_Step, frozen=True, kw_only=True):
 
 
 class ReleaseCopies(_Step, frozen=True, kw_only=True):
-    """Tell the leader that Compose's data on this node is current, and the swarm's copies are old."""
+    """Tell the leader that Compose's data on this node is current, and the swarm's is old."""
 
     node_id: str
     request: Mapping[str, object]

@@ -200,7 +200,7 @@ class FolderPlanner:
         return names - self.facts.inspect_folder(item.folder.volume, item.node_id, query).keys()
 
     def _check_parts(self, item: FolderPlan) -> None:
-        """Refuse a part that cannot be sent, such as a database, unless the volume already has it."""
+        """Refuse a part that cannot be sent, such as a database, if the volume lacks it."""
         unsendable_paths = [*item.scan.databases, *item.scan.problems]
         unsendable_parts = select_within([part.subpath for part in item.parts], unsendable_paths)
         if (

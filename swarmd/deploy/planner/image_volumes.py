@@ -198,8 +198,8 @@ class VolumePlanner:
     def _has_data_volume(self, name: str, spec: api.ServiceSpec) -> bool:
         """Return whether a service has, or had before `down`, a volume for undeclared data.
 
-        Undeclared data is recognized only by the image's name and the command.  The volume must stay
-        mounted even if one of the two has changed since.
+        Undeclared data is recognized only by the image's name and the command.  The volume must
+        stay mounted even if one of the two has changed since.
         """
         if name in self._swarm.services:
             return UNDECLARED_DATA in self._find_kept_mounts(name)

@@ -94,14 +94,14 @@ class TaskPlan:
                 "Give a server `restart: unless-stopped`"
             )
         if len(self.swarm.nodes) > 1 and (
-            global_behind_mesh := [
+            meshed := [
                 name
                 for name, spec in services.items()
                 if name not in self.swarm.services and _is_global_behind_mesh(spec)
             ]
         ):
             yield (
-                f"a port of {self._format_names(global_behind_mesh)} leads to the task of any node: to reach "
+                f"a port of {self._format_names(meshed)} leads to the task of any node: to reach "
                 "each node's own, write the port in the long form, with `mode: host`"
             )
         # An earlier version may have deployed the same files, and an upgrade restarts nothing.

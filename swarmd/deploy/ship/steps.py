@@ -1,4 +1,7 @@
-"""Checks all builds of a stack, runs them, and uploads ("ships") the layers that the swarm lacks."""
+"""Checks all builds of a stack, runs them, and uploads the layers that the swarm lacks.
+
+To *ship* an image is to upload it to a manager, without a registry.
+"""
 
 import contextlib
 import importlib
@@ -97,7 +100,7 @@ def _import_push() -> None:
 
 
 def _now() -> float:
-    return time.time()  # noqa: TID251 - a later command compares it
+    return time.time()  # noqa: TID251 - a later command compares it with its own time
 
 
 def _name_as_compose(loaded: Loaded, stack: str, service: str) -> str:
