@@ -80,7 +80,7 @@ class Wish(msgspec.Struct, frozen=True, kw_only=True):
     def digest(self) -> str:
         """A hash of the settings.
 
-        A pause ends when this hash changes, because the operator may have fixed the failure's cause.
+        A pause ends when this hash changes, because the operator may have fixed the problem.
         """
         return blake2b(pack(self), digest_size=8).hexdigest()
 

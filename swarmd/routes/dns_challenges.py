@@ -87,9 +87,10 @@ class DnsChallenges:
         self._removed_at: dict[TxtRecord, Timestamp] = {}
 
     async def prepare(self, record: Certificate, account: Account, settings: DnsSettings) -> None:
-        """Return only if the CA can verify the record's order now.
+        """Advance the DNS-01 challenge of the certificate's order by one step.
 
-        Otherwise take the next step, and raise NotReadyError.  Raises AcmeError if the order fails.
+        Return if the CA can verify the order now.  Raise NotReadyError if the caller has to call
+        again later, and AcmeError if the order has failed.
         """
         if settings.problem:
             raise NotReadyError(settings.problem)
@@ -278,10 +279,12 @@ def _judge_removal(
 
     `waited` is the time since the first attempt.  `is_served` is None if no server answers.
     """
-    # A success alone proves nothing: lexicon also reports one if it has not found the record.
+    # The provider's success alone proves nothing, because dns-lexicon also reports success if it
+    # has not found the record.  So no server may still serve the record.
     if not (error or is_served):
         return _RemovalOutcome(may_forget=True)
-    # At the first failure, the record may still be on its way to the servers.
+    # After a failed removal, a record that no server has may be forgotten.  The first attempt is an
+    # exception, because the record may still be on its way to the servers.
     if waited and is_served is False:
         return _RemovalOutcome(may_forget=True)
     if waited < (_USUAL_PROPAGATION if error else _MAX_PROPAGATION):

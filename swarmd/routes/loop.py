@@ -191,7 +191,7 @@ class ProxyLoop:
             self._bell.ring()
 
     def close_kept_connections(self) -> None:
-        """Restart the proxy, so that each keep-alive connection is closed after its next response."""
+        """Restart the proxy, so that each keep-alive connection closes after its next response."""
         self._wants_restart = True
         self._bell.ring()
 

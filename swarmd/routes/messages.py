@@ -10,7 +10,8 @@ from swarmd.ports import Seconds
 from swarmd.ports.proxy import ProxyTable
 from swarmd.store.view import View
 
-#: After this long a node is told that nothing has changed.
+#: The leader holds a node's request for the table this long, and then answers that nothing has
+#: changed.
 POLL_S: Seconds = 20.0
 
 
@@ -19,10 +20,11 @@ class Published(msgspec.Struct, frozen=True, kw_only=True):
 
     digest: str = "none"
     table: ProxyTable = ProxyTable()
-    #: The indexes of routes that are sent as closed for the sake of older nodes.  Newer nodes, which
-    #: know this field, open them again.
+    #: The indexes of the routes that use options which older nodes lack.  They are sent as closed,
+    #: so that an older node answers 503.  Newer nodes know this field, and open these routes again.
     gated: tuple[int, ...] = ()
-    #: The proxy's ports that services claim on this node, each with the name of one such service.
+    #: The proxy's ports that a service publishes and may need on this node, each with the name of
+    #: one such service.
     claimed: tuple[tuple[int, str], ...] = ()
     #: The claimed ports whose services have no replicas.  A proxy that has such a port keeps it.
     unused: tuple[int, ...] = ()
@@ -61,9 +63,10 @@ class ProxyReport(msgspec.Struct, frozen=True, kw_only=True):
     refusals: Mapping[str, str] = {}
     #: (requests, errors) by a route's address
     counts: Mapping[str, tuple[int, int]] = {}
-    #: the node has the floating address
+    #: Whether the node has the swarm's floating address.
     holds_address: bool = False
-    #: The node is a candidate for that address, and has not finished giving way to the others.
+    #: Whether the node is a candidate for the floating address, and has not finished giving way to
+    #: the other candidates.
     may_hand_over: bool = False
 
 

@@ -1,6 +1,8 @@
 """Records, on one node, the responses that the clients of its proxy got.
 
-The leader polls the sums, and `swarmd route logs` shows the last failed requests.
+The leader polls the sums, and `swarmd route logs` shows the last failed requests.  A *reading* is
+one query of the proxy's counters and log.  An *ejected* task gets no requests for a while, because
+the leader has found that it fails.
 """
 
 import asyncio
@@ -27,12 +29,13 @@ from swarmd.wire.packed import pack, unpack
 
 #: The most failures that a node keeps of one route.
 MAX_FAILURES_PER_ROUTE = 200
-#: The most that it keeps of all routes together.  Each route is guaranteed an equal share.
+#: The most failures that a node keeps of all routes together.  Each route is guaranteed an equal
+#: share.
 _MAX_FAILURES = 10_000
 #: The most rate-limited requests among a route's failures, so that one client over its rate does
 #: not push out the others.
 _MAX_RATE_LIMITED = 10
-#: Without a word from the leader for this long, ejected tasks get requests again.
+#: If the leader has not called for this long, ejected tasks get requests again.
 _EJECTION_LEASE_S: Seconds = 30.0
 #: How many addresses are remembered after no routed task has them any more.
 _MAX_FORMER_ADDRESSES = 1_000
@@ -80,8 +83,8 @@ class TrafficMeter:
         self._unreported: dict[RouteKey, Summary] = {}
         self._totals: dict[str, Tally] = {}
         self._failures: dict[RouteKey, deque[_Record]] = {}
-        #: None until a reading has found requests.  The first ones may be from before swarmd
-        #: started.
+        #: The time of the last reading.  It is None until a reading has found requests, because the
+        #: first requests may date from before swarmd started.
         self._read_at: Seconds | None = None
         #: The ids of the ejected tasks.
         self._ejected: frozenset[str] = frozenset()
@@ -93,7 +96,7 @@ class TrafficMeter:
         }
 
     def note_tasks(self, plane: DataPlane) -> None:
-        """Learn the addresses of the routed tasks in this plane."""
+        """Learn which task has which address from the node's network configuration, `plane`."""
         current: dict[str, str] = {}
         for network in (network for service in plane.services for network in service.networks):
             if network.routed_ports:
@@ -210,7 +213,7 @@ def summarize(traffic: Traffic, task_ids: Mapping[str, str]) -> Summary:
 def _hash_client(client: str) -> int:
     """Hash a client's address.
 
-    Of an IPv6 address only the /64 counts, as a host can use all of it.
+    Only the /64 prefix of an IPv6 address is hashed, because one host can use all its addresses.
     """
     if ":" in client:
         with contextlib.suppress(ValueError):  # a trusted balancer may forward any text

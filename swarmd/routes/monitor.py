@@ -28,12 +28,13 @@ from swarmd.store.view import View
 from swarmd.wire.packed import pack
 
 READ_INTERVAL_S: Seconds = 3.0
-#: Nodes that have had no request lately take turns, so an idle swarm of any size costs the same.
+#: The most idle nodes that one reading asks.  Nodes that have had no request lately take turns, so
+#: that polling an idle swarm costs the same at any size.
 _IDLE_NODES_PER_READING = 24
 
 
 class TrafficMonitor:
-    """Runs during one leadership term, from its first route on."""
+    """Polls the proxies during one leadership term, starting when the swarm has a route."""
 
     def __init__(self, store: Store, feed: RouteFeed, calls: ProxyCalls | None) -> None:
         self._store = store
@@ -46,7 +47,7 @@ class TrafficMonitor:
         self.updated = Broadcast()
         #: when each node last reported requests
         self._active_at: dict[NodeID, int] = {}
-        #: the nodes whose turn is still to come
+        #: the idle nodes that are still to be asked in later readings
         self._queue: list[NodeID] = []
 
     @property
@@ -58,7 +59,8 @@ class TrafficMonitor:
         """Run until cancelled."""
         clock = asyncio.get_running_loop().time
         while self._calls:
-            if self.is_needed:  # after the last route has gone, no node asks for the table
+            if self.is_needed:
+                # Refresh the table here, because no node asks for it once the last route has gone.
                 with suppress(SwarmError):
                     await self._feed.refresh()
             began = clock()
@@ -144,8 +146,8 @@ def _drop_unknown_tasks(view: View, service_id: str, summary: Summary) -> Summar
 def _group_tasks(view: View, service_id: str) -> dict[str, int]:
     """Return the tasks that may be ejected, each with the number of its group of peers.
 
-    Canaries are left out, and during an update each version is a group of its own.  A version on
-    trial must keep its requests, or its verdict would lack evidence.
+    Canaries are left out, and during an update each version is a group of its own.  A new version
+    must keep getting requests even if it fails, or there would be no evidence to judge it by.
     """
     if (service := view.service(service_id)) is None:
         return {}

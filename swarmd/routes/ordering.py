@@ -359,11 +359,11 @@ class Ordering:
         """
         if error.is_down or error.wait_s:
             return error
-        silent_addresses = await self._acme.find_silent_addresses(host)
-        if not silent_addresses:
+        silent = await self._acme.find_silent_addresses(host)
+        if not silent:
             return error
         return AcmeError(
-            f"{error}. The leader gets no answer on port 80 of {', '.join(silent_addresses)}: if clients "
+            f"{error}. The leader gets no answer on port 80 of {', '.join(silent)}: if clients "
             "get none either, remove that from the name's DNS records"
         )
 

@@ -1,15 +1,19 @@
-"""Judges the new version of an ordinary update by its answers.  It does no I/O.
+"""Judges the new version of an ordinary update by its HTTP responses.  It does no I/O.
+
+A *reading* is one poll of the proxies' counters, and the *baseline* is the old tasks' traffic
+before the update.
 
 While both versions serve, they are compared over the same readings.  Once the old tasks are gone,
-the new ones are compared with the old ones' last readings, but only until they have shown that they
-can answer.  So an outage that begins before the update, during it or after it is not blamed on the
-release.  If the old tasks had no traffic, the baseline is empty, and the release fails only if the
-new tasks fail nearly all requests.
+the new tasks are compared with the old tasks' last readings, but only until the new tasks have
+shown that they can answer.  So an outage that begins before, during or after the update is not
+blamed on the release.  If the old tasks had no traffic, the baseline is empty, and the release
+fails only if the new tasks fail nearly all requests.
 
-Answers of 401 are only reported: a rollback of a new login would open the site again.
+Responses with status 401 are only reported.  They may come from a newly added login, and a rollback
+would open the site to everybody again.
 
-A version that looks worse is first *in doubt*, which holds the update up.  It fails only if the
-readings since the doubt began prove a fault.  Time counts only while a new task is ready.
+A version that looks worse is first *in doubt*, which holds the update up.  The version fails only
+if the readings since the doubt began prove a fault.  Time counts only while a new task is ready.
 """
 
 from bisect import bisect_left
@@ -26,12 +30,13 @@ from swarmd.ports.traffic import Tally
 from swarmd.routes.verdict import FAR_FACTOR, FAR_MARGIN, WARM_UP, is_far_worse, is_mostly_rejected
 from swarmd.routes.windows import OTHER_CLIENTS, Step, sum_steps
 
-#: With fewer requests in this period before its update, a service has no traffic.
+#: A service counts as having no traffic if it had fewer than `MIN_BASELINE_REQUESTS` in this period
+#: before its update.
 BASELINE_PERIOD = 60 * SECOND
 MIN_BASELINE_REQUESTS = 8
 #: This many requests are enough to judge what a version does now.
 _REQUESTS_TO_JUDGE = 10
-#: This many are enough for a suspicion.
+#: This many requests are enough to put a version in doubt.
 _REQUESTS_TO_SUSPECT = 3
 #: The longest time that an update waits for enough requests to judge it.
 _MAX_WAIT = 21 * SECOND
@@ -51,7 +56,7 @@ _FIRST_SLOW_CLASS = bisect_left(ANSWER_TIMES_MS, 20_000)
 class Reading(NamedTuple):
     """What a service's tasks did since the reading before."""
 
-    #: In nanoseconds.  It is 0 unless a new task is ready.
+    #: The time since the previous reading, in nanoseconds.  It is 0 unless a new task is ready.
     duration: int
     new: Tally
     old: Tally
@@ -60,9 +65,9 @@ class Reading(NamedTuple):
     is_excused: bool = False
     #: one client causes the errors, and a cookie keeps it away from the old tasks
     is_sticky_clients_fault: bool = False
-    #: see `is_scan`
+    #: the new tasks' 4xx seem to go only to scanners; see `is_scan`
     is_scanned: bool = False
-    #: see `is_silence_usual`
+    #: requests may normally stay unanswered for long; see `is_silence_usual`
     may_be_silent: bool = False
 
 
@@ -92,12 +97,12 @@ class ReleaseWatch:
         self._doubt_began_at = 0
         #: How long all doubts have lasted together.
         self._doubt_time = 0
-        #: When the version last looked bad after it had failed.
+        #: When a version that has already failed last looked bad.  Its recovery is timed from then.
         self._failing_at = 0
         self._has_answered = check.state is CheckState.PASSED
 
     def add(self, reading: Reading) -> None:
-        """Bring `check` up to date."""
+        """Take a reading into account, and update the verdict in `check`."""
         if reading.old.requests:
             self._last_old.append(reading.old)
         if not reading.duration:

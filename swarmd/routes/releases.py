@@ -31,8 +31,8 @@ from swarmd.routes.windows import Step, Windows, sum_steps
 from swarmd.store.entry import level_of
 from swarmd.store.view import View
 
-#: A neighbour that has been down for longer than this is no excuse, because the old version
-#: answered without it.
+#: Failures are excused while another service in the same network is down, but only for this long.
+#: After a longer outage, the old version has been answering without that service.
 _RECENT_OUTAGE = 300 * SECOND
 #: The period in which one client's requests are told from those of the others.
 _CLIENT_PERIOD = 12 * SECOND
@@ -60,7 +60,7 @@ def begin_check(view: View, service: Service, windows: Windows) -> AnswerCheck |
     """Return the initial check of an update, or None if the service has no traffic.
 
     If the old tasks have had too few requests, the check takes over the baseline of the previous or
-    a failed release.  So a release that follows a bad one is compared with the last good one.
+    a failed release.  So a release that follows a bad release is compared with the last good one.
     Traffic that begins with the update, as when a service wakes from zero, counts only if it fails.
     """
     recent_steps = windows.list_steps(service.id, _get_baseline_start(windows))
@@ -72,7 +72,8 @@ def begin_check(view: View, service: Service, windows: Windows) -> AnswerCheck |
     for stored in (previous, *list_failed_releases(view, service)):
         if stored and stored.answers and recent_steps:
             return AnswerCheck(state=CheckState.AWAITED, baseline=stored.answers.baseline)
-    # One refused request is several attempts at the tasks.
+    # Check the clients' errors too, because a single refused request makes several failed attempts
+    # at the tasks.
     if is_mostly_failing(new) and min(new.errors, recent.total.errors) >= _MIN_ERRORS:
         return AnswerCheck(state=CheckState.DOUBTED, baseline=Figures())
     return None
@@ -88,22 +89,24 @@ def list_old_readings(view: View, service: Service, windows: Windows) -> Iterato
 def read_release(view: View, service: Service, windows: Windows, since: Timestamp) -> Reading:
     """Return what both versions did in the readings after `since`."""
     new, old = _sum_new_and_old(view, service, windows.sum_by_task(service.id, since))
-    clean = Cleanliness(view, service)
+    cleanliness = Cleanliness(view, service)
     versions = view.specs_of(service.id)
     now = windows.read_at
-    ready = [
+    ready_tasks = [
         task for task in view.tasks_of(service.id).values() if task.is_wanted and task.is_ready
     ]
-    good = last_good(view, service)
+    last_good_spec = last_good(view, service)
     labels = view.spec(service).labels
     steps = windows.list_steps(service.id)
     is_clients_fault = is_one_clients_fault(windows, service.id, now - _CLIENT_PERIOD)
     total = sum((summary.total for _, summary in steps), Tally())
     return Reading(
-        duration=max(0, now - since) if any(map(clean.is_clean, ready)) else 0,
+        duration=max(0, now - since) if any(map(cleanliness.is_clean, ready_tasks)) else 0,
         new=new,
         old=old,
-        has_old_tasks=any(_has_worked(versions[task.spec_version], good) for task in ready),
+        has_old_tasks=any(
+            _has_worked(versions[task.spec_version], last_good_spec) for task in ready_tasks
+        ),
         is_excused=_is_neighbour_down(view, service, now) or is_clients_fault,
         is_sticky_clients_fault=is_clients_fault and bool(value(labels, COOKIE)),
         is_scanned=_is_scanned(view, service, steps),
@@ -112,7 +115,10 @@ def read_release(view: View, service: Service, windows: Windows, since: Timestam
 
 
 def may_ask_for_login(view: View, service: Service, windows: Windows) -> bool:
-    """Whether the current version's 4xx are 401, or the leader has yet to see one."""
+    """Whether the current version's 4xx may come from a login.
+
+    That is so if enough of them are 401, or if the leader has not seen any 4xx yet.
+    """
     new, _ = _sum_new_and_old(view, service, windows.sum_by_task(service.id, 0))
     return new.may_be_login
 
@@ -146,6 +152,7 @@ def _sum_new_and_old(
     new = old = Tally()
     for task in view.tasks_of(service.id).values():
         if tally := tallies.get(task.id):
+            # A clean task was made from the service's current spec, or an equivalent one.
             if clean.is_clean(task):
                 new += tally
             elif _has_worked(versions[task.spec_version], good):

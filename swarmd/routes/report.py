@@ -37,7 +37,7 @@ class Row(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     stack: str
     port: int
     ready_tasks: int
-    #: "swarm CA", "secret NAME", or the issuer of one from ACME
+    #: "swarm CA", "secret NAME", or the issuer of a certificate from ACME
     certificate: str
     #: empty for a certificate of the swarm's CA
     expires_at: str
@@ -46,7 +46,8 @@ class Row(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     problem: str
     #: The host to which the route redirects.
     redirect_to: str = ""
-    #: Any of "allow-list", "rate", "password" and "forward-auth", or else only "closed".
+    #: What protects the route: any of "allow-list", "rate", "password" and "forward-auth".  A route
+    #: that answers only 503 has just "closed".
     guards: tuple[str, ...] = ()
 
 
@@ -90,7 +91,7 @@ class Certified(msgspec.Struct, frozen=True):
     """What is shown of a host's certificate."""
 
     issuer: str = "swarm CA"
-    #: 0 for one of the swarm's CA
+    #: when the certificate expires, or 0 for a certificate of the swarm's CA
     expires_at: Timestamp = 0
     problem: str = ""
 

@@ -18,8 +18,8 @@ def left_out(stacks: Mapping[str, Mapping[_Key, int]], free: int = TABLE_BYTES) 
     """Yield the hosts for which there is no room.
 
     `stacks` maps each stack to the sizes of its hosts, oldest first.  Each stack is guaranteed an
-    equal share of `free`, and larger stacks get what smaller ones leave.  A host is left out as a
-    whole, because otherwise an open route could get the requests of a guarded one.
+    equal share of `free`, and larger stacks get what smaller ones leave.  A host is left out with
+    all its routes, because otherwise an open route could get the requests of a protected one.
     """
     smallest_first = sorted(stacks.values(), key=lambda sizes: sum(sizes.values()))
     for number, hosts in enumerate(smallest_first):
@@ -33,7 +33,10 @@ def left_out(stacks: Mapping[str, Mapping[_Key, int]], free: int = TABLE_BYTES) 
 
 
 def reserved(stacks: Mapping[str, Iterable[str]], out: Collection[str]) -> tuple[str, ...]:
-    """Return the hosts in `out` that the table still names, so that no wildcard gets their requests."""
+    """Return the left-out hosts (`out`) whose names still fit into the table.
+
+    The table names these hosts, so that no wildcard route gets their requests.
+    """
     name_sizes = {
         stack: {name: len(name) + 2 for name in hosts if name in out}
         for stack, hosts in stacks.items()

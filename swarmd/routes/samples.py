@@ -1,6 +1,7 @@
-"""The leader reads what the nodes' proxies have counted for each task.
+"""Lets the leader read what the nodes' proxies have counted for each task.
 
-A proxy's counters only grow, and the nodes keep no others.  So the leader takes what has been added
+One poll of the counters is a *reading*, and a `Sample` holds the counters of one task in one proxy.
+A proxy's counters only grow, and the nodes keep no other counts.  So the leader uses the growth
 between two readings, and neither a new leader nor a restart of swarmd counts a request twice.
 """
 
@@ -29,7 +30,7 @@ ReadSamples = Callable[[View, Collection[str]], Awaitable[Readings]]
 
 _NODE_TIMEOUT_S: Seconds = 2.0
 _TOTAL_TIMEOUT_S: Seconds = 10.0
-#: No slot gets this many requests between two readings.
+#: A counter that grows by this much between two readings is wrong, and is ignored.
 _IMPLAUSIBLE_COUNT = 1 << 31
 #: A larger answer is not decoded.  A list of failures has under 4 KiB for each failure.
 _MAX_ANSWER_BYTES = {
@@ -65,7 +66,10 @@ async def read_samples(
 
 
 class ProxyCalls:
-    """A manager's calls to the nodes that answer routes.  `here` answers those to its own node."""
+    """A manager's calls to the nodes that answer routes.
+
+    `here` maps each method to the handler that answers it on the manager's own node.
+    """
 
     def __init__(
         self,
@@ -108,8 +112,8 @@ class Growth:
 
     def __init__(self, service_id: str) -> None:
         self._service_id = service_id
-        #: The last figures by node, then by slot and address.  A node that misses a reading keeps
-        #: them.
+        #: The last figures by node, then by the proxy's server entry (its slot) and the task's
+        #: address.  If a node misses a reading, its last figures stay.
         self._last: dict[NodeID, dict[tuple[str, str], Figures]] = {}
 
     def since_last(self, readings: Readings) -> dict[str, Figures]:

@@ -1,7 +1,9 @@
-"""Turns Traefik's routers into the proxy's routes.
+"""Turns the routers in services' Traefik labels into the proxy's routes.
 
-A request that Traefik would give to a router which cannot be honoured must reach no other route.  So
-such a router also closes the routes that may get its requests, but only those of its own stack.
+swarmd cannot honour every router.  A request that Traefik would give to such a router must not
+reach another route instead, which might be less protected.  So that router also *closes* the routes
+that may get its requests: they answer 503.  This applies only to the routes of the router's own
+stack.
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -21,7 +23,7 @@ from swarmd.routes.secrets import users_in
 
 #: Stands for the hosts of a rule that names none.
 _ANY_HOST = "any.invalid"
-#: As `rules_of`, with the middlewares of one stack.
+#: `rules_of`, bound to the middlewares that one stack defines.
 _ReadRules = Callable[[tuple[str, ...]], Rules]
 
 
@@ -76,19 +78,21 @@ def translated(
 ) -> Iterator[tuple[ProxyRoute, Router, str]]:
     """Yield each route with its router and the reason, if any, why it must be closed.
 
-    `common` has the service's own options.
+    `common` has the options that the service's `swarmd` labels give to all of its routes.
     """
     read_rules = cache(partial(rules_of, defined=defined))  # a router may have a hundred hosts
     for (host, path), (router, *others) in leading_routers(spec).items():
-        bare = replace(common, host=host, path=path, port=router.port)
+        base_route = replace(common, host=host, path=path, port=router.port)
         try:
-            route = _apply_router(bare, router, read_rules, spec.labels)
+            route = _apply_router(base_route, router, read_rules, spec.labels)
         except InvalidArgumentError as error:
-            yield bare, router, f"Traefik's router {router.name:.80}: {error}"
+            yield base_route, router, f"Traefik's router {router.name:.80}: {error}"
             continue
         if not spec.labels.get(routes.HTTP):
-            serves = _serves_http(bare, route, [router, *others], read_rules, spec.labels)
-            route = replace(route, redirects=not serves)
+            serves_plain_http = _serves_http(
+                base_route, route, [router, *others], read_rules, spec.labels
+            )
+            route = replace(route, redirects=not serves_plain_http)
         yield route, router, ""
 
 

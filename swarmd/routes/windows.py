@@ -1,8 +1,8 @@
-"""What the clients of each route got in the last minutes, summed over the nodes.
+"""Keeps the request counts of each route for the last minutes, summed over the nodes.
 
-The leader has this only in memory, so counting causes no writes.
-
-A *reading* is one poll of the proxies' counters.
+A *reading* is one poll of the proxies' counters.  A *step* is one route's `Summary` of one reading,
+with the reading's time.  A `Tally` counts requests and errors.  The leader keeps the steps only in
+memory, so counting causes no writes.
 """
 
 from collections.abc import Iterable, Sequence
@@ -25,7 +25,8 @@ RETENTION = 600 * SECOND
 _MAX_TASKS = 2048
 _MAX_CLIENTS = 4
 _MAX_CAUSES = 8
-#: The size limit of one report.  The leader refuses a larger one, which would stall it.
+#: The size limit of one node's report.  The leader refuses a larger report, because decoding it
+#: would stall the leader.
 MAX_REPORT_BYTES = 1 << 20
 _MAX_REPORT_ROUTES = 4096
 #: The most that msgpack puts before the items of a list.
@@ -47,11 +48,13 @@ class Cause(msgspec.Struct, frozen=True, array_like=True, gc=False):
 class Summary(msgspec.Struct, kw_only=True, omit_defaults=True):
     """The requests of one route in some period.  `add` keeps its size bounded."""
 
-    #: what the clients got
+    #: the responses that the clients got
     total: Tally = Tally()
-    #: the attempts, by task id
+    #: The attempts to reach each task, by task id.  A request that is retried makes several
+    #: attempts.
     tasks: Annotated[dict[Text, Tally], msgspec.Meta(max_length=_MAX_TASKS)] = {}
-    #: estimates, by a checksum of the client's address
+    #: Each client's requests, by a checksum of the client's address.  They are estimated from the
+    #: proxy's sampled log.
     clients: Annotated[dict[int, Tally], msgspec.Meta(max_length=_MAX_CLIENTS)] = {}
     #: How many of the logged failures had each cause.
     causes: Annotated[dict[Cause, Count], msgspec.Meta(max_length=_MAX_CAUSES)] = {}
@@ -154,7 +157,7 @@ class Windows:
 
 
 def _merge_old_steps(steps: Sequence[Step], now: Timestamp) -> list[Step]:
-    """Merge the old steps of each minute, and drop the expired ones.
+    """Merge the steps that are older than `RECENT` into one a minute, and drop expired steps.
 
     A merged step has the time of its first reading.
     """

@@ -55,7 +55,7 @@ class _Backend:
         self.protocols: set[str] = set()
 
     def fits(self, slot: str, address: str) -> bool:
-        """Whether the slot speaks the task's protocol.  Any slot fits if all have the same protocol."""
+        """Whether the slot speaks the task's protocol.  Any slot fits if there is no choice."""
         if self.targets is None or len(self.protocols) == 1:
             return True
         return suffix_of(slot) == slot_suffix(self.targets.get(address))
@@ -107,7 +107,7 @@ class Slots:
         return commands
 
     def timed(self, services: Collection[str]) -> list[str]:
-        """Return these services' backends that measure response times.  Only those have `samples`."""
+        """Return these services' backends that measure response times, and so have `samples`."""
         timed = (name for name, backend in self._backends.items() if backend.kind is not Kind.PLAIN)
         return [name for name in timed if service_of(name) in services]
 

@@ -1,6 +1,10 @@
 """Reads from one HAProxy process what each backend has done since the last reading.
 
-An idle proxy costs one command, and only backends with new requests are asked for their servers.
+A *reading* queries the counters of `show stat`, and the two ring buffers of the request log.  An
+idle proxy costs one command, and only backends with new requests are asked for their servers.
+
+A *slot* is the server name in a row of `show stat`.  "BACKEND" names the row of the whole backend,
+and "asleep" is the dummy server at which requests wait for a service with zero replicas.
 """
 
 from collections import Counter, defaultdict
@@ -175,7 +179,8 @@ def _count_held(growths: _Growths) -> int:
 def _sum_up(growths: _Growths, log: Sequence[LoggedRequest], *, is_flooded: bool) -> Traffic:
     """Combine a backend's counters and log into its traffic.
 
-    A server's row counts the answers of its task.  The backend's row also counts the proxy's own.
+    A server's row counts the responses of its task.  The backend's row also counts the responses
+    that the proxy itself has sent.
     """
     tasks = defaultdict[str, Tally](Tally)
     errors = count_silent_drops(log)
@@ -186,7 +191,8 @@ def _sum_up(growths: _Growths, log: Sequence[LoggedRequest], *, is_flooded: bool
             unanswered[request.address] += 1
         elif request.ending is Ending.TRUNCATED:
             truncations[request.address] += request.weight
-    if is_flooded:  # The flood may have come from another route.
+    if is_flooded:
+        # The log has overflowed, perhaps through another route, and may lack this route's lines.
         unanswered |= _estimate_unanswered(growths)
     for address, count in unanswered.items():
         tasks[address] += Tally(requests=count, errors=count, dropped=count)
@@ -195,8 +201,9 @@ def _sum_up(growths: _Growths, log: Sequence[LoggedRequest], *, is_flooded: bool
             errors += growth["hrsp_5xx"]
         elif address and growth and slot != "asleep":
             unreachable = sum(growth[name] for name in _CONNECT_FAILURES)
-            # The log has only a sample of these, and the counters include streams that ended.
-            # A body that turns invalid is only in `eresp`.
+            # Take the smaller of two counts of truncated responses: the log has only a sample of
+            # them, and the counters also include streams that ended normally.  A body that turns
+            # invalid is counted only in `eresp`.
             truncated = min(truncations[address], max(growth["srv_abrt"], growth["eresp"]))
             errors += truncated
             tasks[address] += Tally(
