@@ -167,13 +167,8 @@ class BuiltImages:
             raise NotFoundError("image", image)
         # The classic image store first writes the whole archive to disk.
         is_classic = local_image.id == _parse_name(image).digest
-        if (
-            is_classic
-            and (missing_bytes := local_image.size_bytes - await self._measure_room()) > 0
-        ):
-            raise PreconditionError(
-                f"to export it, free {size_text(missing_bytes)} on the leader's disk"
-            )
+        if is_classic and (lacking := local_image.size_bytes - await self._measure_room()) > 0:
+            raise PreconditionError(f"to export it, free {size_text(lacking)} on the leader's disk")
         verifier = BuiltVerifier(image, _parse_name(image).digest, {}, sys.maxsize)
         async with contextlib.aclosing(self._engine.save_image(local_image.id)) as chunks:
             async for chunk in chunks:

@@ -91,7 +91,7 @@ class Copies:
         self.arrivals = Arrivals()
 
     async def offer(self, offer: Offer) -> bool:
-        """Allow a node to copy an image. Return False if the image is not here, or not verifiable."""
+        """Allow a node to copy an image. Return False if the image is absent or not verifiable."""
         local_image = await self._find_verifiable(offer.image)
         if local_image is None:
             return False

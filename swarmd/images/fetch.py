@@ -134,7 +134,7 @@ class Images:
         }
 
     async def prune(self) -> None:
-        """Remove unneeded images, and protect the images that a fail-over needs, until cancelled."""
+        """Remove unneeded images, and protect those that a fail-over needs, until cancelled."""
         async with asyncio.TaskGroup() as group:
             group.create_task(self._pruner.run())
             group.create_task(self.built.run())
@@ -424,7 +424,7 @@ class Images:
         return ""
 
     async def ensure_on(self, node: Node, pull: Pull) -> NodeImage:
-        """Make a node pull an image if the pull policy asks for it, and describe the node's image."""
+        """Make a node pull an image if the policy asks for that, and describe the node's image."""
         timeout_s = _OFFER_TIMEOUT_S if pull.policy is PullPolicy.NEVER else _PULL_TIMEOUT_S
         try:
             async with asyncio.timeout(timeout_s):

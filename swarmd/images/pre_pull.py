@@ -86,7 +86,8 @@ class PrePulls:
         current = {
             (service.id, service.spec_version): service for service in view.services().values()
         }
-        # A pull outlives the update's timeout, because the new tasks still need its layers.
+        # A pull is not cancelled when the update stops waiting for it, because the new tasks still
+        # need its layers.
         for key, task in list(self._running.items()):
             if task.done() or key not in current:
                 self._running.pop(key).cancel()

@@ -27,8 +27,8 @@ from swarmd.store.view import View
 
 log = logging.getLogger(__name__)
 
-#: A program does not say when its token expires, and Google's may return one with only minutes
-#: left.
+#: How often the logins are renewed. The period is short, because a program does not say when its
+#: token expires, and Google's program may return a token with only minutes left.
 PERIOD_S: Seconds = 180.0
 _PROGRAM_TIMEOUT_S: Seconds = 60.0
 
