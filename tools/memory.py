@@ -30,7 +30,7 @@ from tools import imports
 FOLDER = Path(".passed")
 _TEST_FILE = re.compile(r"tests/(.*/)?(test_[^/]*|[^/]*_test)\.py")
 _DURATIONS = "tests/durations.json"
-_MANUAL = re.compile(r"docs/.*|[^/]*\.md")
+_MANUAL = re.compile(r"docs/.*|[^/]*\.md|benchmarks/README\.md")
 _NAMES_A_PAGE = re.compile(r"\.md\b|\bdocs\b")
 _READ_THE_WHOLE_TREE = ("tests/house/", "tests/unit/tools/")
 #: It installs the project, whose description is the README.

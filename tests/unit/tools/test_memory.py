@@ -18,6 +18,7 @@ FILES = {
     "tests/guide.py": 'PAGE = "docs/page.md"',
     "tests/durations.json": "{}",
     "docs/page.md": "",
+    "benchmarks/README.md": "",
     "swarmd/main.py": "",
     ".gitignore": "__pycache__\n.engine\n",
 }
@@ -51,6 +52,7 @@ def find_changed(root, before):
         ("tests/durations.json", {HOUSE}),
         ("docs/page.md", {READER, HOUSE}),
         ("README.md", {READER, HOUSE}),
+        ("benchmarks/README.md", {READER, HOUSE}),
         ("tests/guide.py", ALL),
         ("swarmd/main.py", ALL),
         ("swarmd/new.py", ALL),
