@@ -1,7 +1,9 @@
-"""The daemon, which answers Docker's API whether or not it is in a swarm, and runs at most one node.
+"""Defines `Daemon`, which answers Docker's API in or outside a swarm, and runs at most one node.
 
-It implements what the API's handlers need (`api.cluster.Cluster`, `api.leader.Leadership`).  Below
-HTTP it is the same in production and in the simulator.
+The class implements the protocols that the API's handlers need, such as `api.cluster.Cluster` and
+`api.leader.Leadership`.  Each section comment below names a protocol, and the methods are
+documented there.  Production and the simulator run this same class; they differ in `Ports`, the
+objects that do all I/O.
 """
 
 from __future__ import annotations
@@ -119,7 +121,7 @@ class Daemon:
 
     @property
     def nouns(self) -> ClusterHandlers:
-        """The handlers of the cluster's objects."""
+        """The handlers of the cluster's objects, such as nodes, services and tasks."""
         return self.manager_api.nouns
 
     @property
@@ -163,7 +165,8 @@ class Daemon:
         self._has_interrupted_init = identity is not None and identity.is_founding
         if identity is None or identity.is_founding:
             return
-        listen = Address(placed(identity, self._ports.network).listen_address)
+        identity_at_current_address = placed(identity, self._ports.network)
+        listen = Address(identity_at_current_address.listen_address)
         await preflight.check_ports(self._ports.network, listen, lambda: identity.credentials)
         if identity.role is Role.MANAGER:
             await self._ports.load_manager_code()
@@ -177,7 +180,7 @@ class Daemon:
         """Run the daemon until cancelled.  Call `start` first.
 
         Raises StateError or OSError if a problem with the node's files, disk or port stops it.  The
-        next start checks them again.
+        next start checks the files, the disk and the port again.
         """
         if self._has_interrupted_init:
             async with self._runner.changing:
@@ -197,9 +200,11 @@ class Daemon:
         return self.node is not None and bool(self.node.identity.lock.key)
 
     def needs_quick_restart(self) -> bool:
-        """Whether a hung daemon would let a slot's lease expire, and a restart could prevent that.
+        """Return whether this daemon should be restarted quickly if it hangs.
 
-        The answer is no if the restart would lock this manager, or the node is being vacated.
+        That is the case if the node holds a lease: the permission to run a replica for a limited
+        time, which a hung daemon would not renew.  The answer is no if the restart would lock this
+        manager, or if the node is stopping its tasks before a shutdown.
         """
         is_leased = self.node is not None and self.node.agent.is_leased
         return is_leased and not (self.would_restart_lock() or self.vacating.is_pending())
@@ -211,7 +216,11 @@ class Daemon:
             await self.node.goodbye()
 
     async def prepare_stop(self) -> None:
-        """Keep this node's slots running and its names resolving, and say goodbye if that is quick."""
+        """Prepare the node for a time without its daemon.
+
+        Extend the leases, so that the replicas that need one keep running.  Hand the DNS of service
+        names over to a standby process.  Then call `goodbye`, for at most `GOODBYE_S`.
+        """
         if self.node is not None:
             await self.node.agent.extend_leases()
         try:

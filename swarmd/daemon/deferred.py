@@ -1,4 +1,8 @@
-"""Loads code when it is first needed, and stands in for it until then."""
+"""Imports code only when it is first needed, so that a worker's daemon stays small.
+
+The classes here are placeholders that import the real code on their first call: the API handlers of
+a manager, and the *follower*, which deploys the commits of a git branch.
+"""
 
 import asyncio
 import linecache
@@ -19,7 +23,10 @@ from swarmd.ports.follower import FollowerJob, FollowerResult
 
 
 async def load_manager_code() -> None:
-    """See `Ports`.  The thread lets the node answer gossip and send heartbeats meanwhile."""
+    """Import the code that only managers need.
+
+    The import runs in a thread, so that the node can answer gossip and send heartbeats meanwhile.
+    """
 
     def load() -> None:
         import swarmd.daemon.manager_code  # noqa: F401, PLC0415
@@ -70,10 +77,11 @@ class DeferredHandlers:
 
     async def _answer(self, name: str, request: Request) -> Response:
         if not self._loaded_handlers:
-            if not self._daemon.standing().has_log:
+            has_raft_log = self._daemon.standing().has_log
+            if not has_raft_log:
                 if name == "doctor":
                     return await self._examine_this_node(request)
-                self._daemon.require_manager()
+                self._daemon.require_manager()  # This raises an error with the reason.
             await load_manager_code()
             self._loaded_handlers = self._loaded_handlers or self._make_handlers()
             self.forwarded.update(self._daemon.nouns.forwarded)

@@ -1,4 +1,8 @@
-"""Runs `swarmd follower`, and serves it the API with the rights of its token."""
+"""Runs `swarmd follower`, the process that deploys the new commits of a git branch.
+
+The process gets a temporary unix socket.  On that socket the daemon serves its API, limited to the
+rights of the follower's API token.
+"""
 
 import asyncio
 import contextlib

@@ -1,4 +1,4 @@
-"""Keeps the daemon's process small: the C library's heap, and what aiohttp loads."""
+"""Reduces the daemon's memory use: tunes the C library's heap, and limits what aiohttp loads."""
 
 import asyncio
 import ctypes
@@ -25,7 +25,7 @@ _AIOHTTP_ENVIRONMENT = {
     # aiohttp's two default contexts would each parse the host's CA bundle.  A request to a public
     # server passes `net.contexts.public_context()` instead.
     "SSL_CERT_FILE": os.devnull,
-    # That extension would load the C++ library, for a few lists of callbacks.
+    # frozenlist's extension module would load the C++ library, for a few lists of callbacks.
     "FROZENLIST_NO_EXTENSIONS": "1",
 }
 
@@ -52,9 +52,10 @@ async def trim_heap_when_idle() -> None:
 
 
 def compact_loaded_code() -> None:
-    """Free what importing has left over.  Call this only at the start.
+    """Free the cached source lines and the garbage that imports have left.
 
-    The garbage collector never examines the objects that exist now again.
+    Call this only at the start, because the garbage collector ignores all surviving objects from
+    then on.
     """
     linecache.clearcache()
     gc.collect()

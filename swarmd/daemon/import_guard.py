@@ -1,8 +1,9 @@
 """Keeps a running daemon from importing the modules of another version.
 
 The daemon imports some modules late, and a package upgrade may have replaced their files by then.
-So it records the files at its start, and every later import passes a check.  Nothing is copied, so
-a full disk does not matter.  `daemon/main.py` decides whether a refusal stops the daemon.
+So the daemon records the state of its files at its start, and every later import is checked against
+that record.  No file is copied, so a full disk does not matter.  `daemon/main.py` decides whether a
+refused import stops the daemon.
 """
 
 import contextlib

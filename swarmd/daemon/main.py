@@ -1,4 +1,7 @@
-"""Runs `swarmd daemon`: it builds the real ports, serves the API's sockets and handles signals."""
+"""Runs `swarmd daemon`: it builds the real ports, serves the API's sockets and handles signals.
+
+*Ports* are the objects through which the daemon does all I/O (see `swarmd.ports`), not TCP ports.
+"""
 
 import asyncio
 import contextlib

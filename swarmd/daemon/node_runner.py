@@ -1,7 +1,8 @@
 """Starts, runs and stops this machine's node, and lets callers wait for it.
 
-A daemon has one `NodeRunner`.  Init, join and leave start and stop the node through it.  They hold
-`changing` meanwhile, so that there is at most one node.
+A daemon has one `NodeRunner`.  The commands `init`, `join` and `leave` start and stop the node
+through that runner.  Each command holds the lock `changing` meanwhile, so that there is at most one
+node.
 """
 
 import asyncio
@@ -61,7 +62,7 @@ class NodeRunner:
         async with asyncio.TaskGroup() as group:
             while True:
                 node = await self._nodes_to_run.get()
-                if node is self.node:  # Otherwise it was ended before it could run.
+                if node is self.node:  # Otherwise `end` was called before the node could run.
                     self._running = group.create_task(self._run_node(node))
 
     async def _run_node(self, node: Node) -> None:
@@ -99,7 +100,8 @@ class NodeRunner:
         Waits only briefly for the other managers, which may be locked too.
         """
         assert self.locked is not None
-        self.begin(opened(self.locked, key, self.ports.crypto))
+        decrypted_identity = opened(self.locked, key, self.ports.crypto)
+        self.begin(decrypted_identity)
         try:
             async with asyncio.timeout(UNLOCKED_S):
                 await self.until(self.has_session)

@@ -1,7 +1,7 @@
-"""Checks before a daemon changes anything: its engine answers, and its ports are free.
+"""Checks that the Docker Engine answers and the network ports are free, before anything changes.
 
 A failed check changes nothing, so systemd can restart the daemon until the checks pass.  If the
-engine goes away later, the agent waits for it.
+engine goes away later, the agent waits for the engine to return.
 """
 
 import asyncio

@@ -1,4 +1,9 @@
-"""What a daemon says about its own node: its state in the swarm for `info`, and its facts for the doctor."""
+"""Reports on the daemon's own node, for `docker info` and for `swarmd doctor`.
+
+A `Standing` is the node's state in the swarm (inactive, pending, active, locked or error), with its
+id, role and known managers.  A *refusal* means that the other nodes reject this node, because it
+was removed or its certificate has expired.
+"""
 
 from collections.abc import Sequence
 

@@ -1,4 +1,4 @@
-"""Assembles and serves the API socket for tasks."""
+"""Serves the unix socket through which the containers of tasks call swarmd's API."""
 
 import logging
 from pathlib import Path

@@ -1,8 +1,8 @@
 """Joins a swarm: a manager admits this node, which then starts.
 
 The `NodeRunner` starts and stops the daemon's one node.  `begin` gets a certificate and starts the
-node, and `await_joined` then waits until the node works.  If it fails instead, `runner.undo` stops
-it and deletes its files, so that the user can try again.
+node, and `await_joined` then waits until the node works.  If the node fails instead, `runner.undo`
+stops the node and deletes its files, so that the user can try again.
 """
 
 import asyncio

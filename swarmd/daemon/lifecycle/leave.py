@@ -1,4 +1,8 @@
-"""Leaves a swarm: settles the node's data, notifies the others, and removes the swarm's state."""
+"""Makes this node leave its swarm.
+
+`depart` finds out what becomes of the replicas whose data is on this node.  `leave` notifies the
+other nodes, stops this node, and removes the swarm's containers, networks and files from the host.
+"""
 
 import asyncio
 import logging

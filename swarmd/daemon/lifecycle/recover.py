@@ -1,7 +1,8 @@
 """`swarm init --force-new-cluster`: one manager continues after the others are lost.
 
-The node restarts under its own identity, so its containers keep running.  Once that identity is on
-disk, the recovery cannot be undone: a daemon that stops midway resumes it (`manager.role_watcher`).
+The node restarts with the same node id, so its containers keep running.  Once the changed identity
+(`node.json`) is on disk, the recovery cannot be undone.  If the daemon stops midway,
+`manager.role_watcher` resumes the recovery at the next start.
 """
 
 import asyncio

@@ -1,4 +1,9 @@
-"""Prepares a node for the stop of its host or engine: its mirrored slots move, then its tasks stop."""
+"""Vacates a node: moves or stops the node's work before its host or its Docker Engine stops.
+
+A *slot* is one replica of a service, such as `db.1`.  A mirrored slot has a copy of its volumes on
+another node.  Before the host stops, the leader moves each mirrored slot to the node with the copy.
+Then the remaining tasks stop.  If only the engine stops, no slot moves.
+"""
 
 import asyncio
 import logging
@@ -55,10 +60,13 @@ class Vacating:
             return await node.agent.vacate(is_engine_only=is_engine_only)
 
     async def _move_slots(self, node: Node) -> int:
-        """Return how many slots are still moving to their mirrors."""
+        """Ask the leader to move the mirrored slots, and wait up to `_MAX_WAIT_PER_CALL_S`.
+
+        Return how many slots are still moving, or 0 if the moves have ended or were given up.
+        """
         mirrors = node.session.mirrors if node.session else ()
-        is_home = any(mirror.source == node.identity.node_id for mirror in mirrors)
-        if not (self._shutdown_id or is_home) or node.agent.is_stop_pending():
+        has_mirrored_slot = any(mirror.source == node.identity.node_id for mirror in mirrors)
+        if not (self._shutdown_id or has_mirrored_slot) or node.agent.is_stop_pending():
             return 0
         now = asyncio.get_running_loop().time
         if not self._shutdown_id:
