@@ -22,7 +22,8 @@ async def follow_address(
 ) -> None:
     """Call `move` whenever the host's address has changed, until cancelled.
 
-    `move` gets the identity with the new address.  If it raises OSError, it is called again.
+    `own` returns the node's current identity.  `move` gets the identity with the new address.  If
+    `move` raises OSError, it is called again after the next check.
     """
     network = ports.network
     clock = ports.clock
@@ -30,13 +31,13 @@ async def follow_address(
     last_seen_at = clock.monotonic()
     while True:
         await asyncio.sleep(LOOK_S)
-        identity = placed(own(), network)
+        identity = placed(own(), network)  # It has the address that the node should use now.
         now = clock.monotonic()
         if identity.advertise_address == own().advertise_address:
             known_addresses = network.addresses()
             last_seen_at = now
         # An address that the machine had all along belongs to another interface.  Wait before
-        # moving to it, because the node's own interface may come up again soon.
+        # moving to that address, because the node's own interface may come up again soon.
         elif identity.host not in known_addresses or now - last_seen_at > STAYS_S:
             try:
                 await move(identity)

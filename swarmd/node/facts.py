@@ -14,10 +14,14 @@ from swarmd.store.entry import FEATURE_LEVEL
 def current_facts(
     fixed: NodeFacts, identity: Identity, written: Identity, planes: DataPlanes, crypto: Crypto
 ) -> NodeFacts:
-    """Return the node's current facts.  `written` is the identity that is on disk."""
-    # Report the certificate that is on disk, not the one in memory.  Once all nodes report
-    # certificates from the next root, the old ones stop working, and a node that was killed before
-    # it saved its new one would be locked out.
+    """Return a copy of the facts `fixed`, with the values that can change filled in.
+
+    `identity` is the node's identity in memory, and `written` is the one on disk.  `planes` is the
+    node's data plane: its networks and tunnels.
+    """
+    # Report the certificate that is on disk, not the one in memory.  During a root rotation, the
+    # old certificates stop working once all nodes report a certificate from the new root.  A node
+    # that was killed before it saved its new certificate would then be locked out.
     issuer = crypto.issuer(written.certificate, written.trusted)
     host, port = split_address(Address(identity.advertise_address))
     return msgspec.structs.replace(

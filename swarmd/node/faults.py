@@ -1,4 +1,9 @@
-"""Collects the faults of a node's parts for its heartbeats, and watches its disk and writers."""
+"""Collects a node's faults, which its heartbeats report to the leader.
+
+Most faults come from other parts of the node.  This module finds three kinds itself: a nearly full
+disk, *writers* (containers outside the swarm that write to a task's data), and containers that have
+the wrong Docker socket.
+"""
 
 import asyncio
 import contextlib
@@ -35,7 +40,7 @@ _PULL_FIRST_PERCENT = 75
 _ROOMY_BYTES = 12 << 30
 _PULL_FIRST_BYTES = 10 << 30
 #: From this percentage on, a node measures what fills its disk, so that the leader's warning at 90%
-#: can name it.
+#: can name the cause.
 _MEASURE_FROM_PERCENT = 88
 #: Measuring reads all volumes, so it is repeated only if the usage has changed, or after this time.
 _MAX_USAGE_AGE_S: Seconds = 3600.0
@@ -153,9 +158,10 @@ class NodeFaults:
 
 
 def list_socket_faults(tasks: Iterable[Local], held: HeldSocket | None) -> Iterator[Fault]:
-    """Yield a fault for each container that should have the socket `held`, but has another.
+    """Yield a fault for each container that should have swarmd's Docker socket, but has another.
 
-    The other socket is either the engine's own, or one on which nothing listens any more.
+    `held` identifies swarmd's current socket.  A wrong socket is either the engine's own, or one on
+    which nothing listens any more.
     """
     held_inode = str(held.inode) if held else None
     for local in tasks:

@@ -1,7 +1,9 @@
 """Passes on gossip's reports that a node is alive or dead, and verifies repeated deaths.
 
-All nodes share gossip's keys, so any of them can report another one dead.  The victim refutes that
-within a second, but a repeated lie would keep traffic and agents away from it.
+All nodes share gossip's keys, so any node can report another node as dead.  The reported node
+refutes a false report within a second, but repeated false reports would keep traffic and agents
+away from that node.  So after a few reports, this node believes another only if it cannot connect
+to the reported node itself.
 """
 
 import asyncio
@@ -13,7 +15,7 @@ from swarmd.ports import Seconds
 
 #: This many reports of a node's death are believed without a check.
 UNCHECKED = 3
-#: The count starts over after this long without such a report.
+#: The count of a node's reported deaths starts over after this long without such a report.
 QUIET_S: Seconds = 60.0
 #: The longest wait for a node's answer, and the pause before it is asked again.
 VERIFY_S: Seconds = 1.0
@@ -32,18 +34,18 @@ class Liveness:
         self._answers = answers
         #: node → how often it was reported dead, and when last; the oldest comes first
         self._reports: dict[NodeID, tuple[int, Seconds]] = {}
-        #: the nodes that were reported dead, but are still treated as alive
-        self._doubted: dict[NodeID, None] = {}
-        self._bell = Bell()
+        #: the nodes that were reported dead, but are still treated as alive (an ordered set)
+        self._doubted_deaths: dict[NodeID, None] = {}
+        self._verifier_wakeup = Bell()
 
     def hear(self, node_id: NodeID, *, is_alive: bool) -> None:
         """Handle one of gossip's verdicts."""
         if is_alive or self._count_report(node_id) <= UNCHECKED:
-            self._doubted.pop(node_id, None)
+            self._doubted_deaths.pop(node_id, None)
             self._tell(node_id, is_alive)
         else:
-            self._doubted[node_id] = None
-            self._bell.ring()
+            self._doubted_deaths[node_id] = None
+            self._verifier_wakeup.ring()
 
     def _count_report(self, node_id: NodeID) -> int:
         """Record a report of the node's death, and return how many recent ones there are."""
@@ -63,10 +65,10 @@ class Liveness:
     async def run(self) -> None:
         """Verify doubted reports until cancelled."""
         while True:
-            await self._bell.wait()
-            while self._doubted:
+            await self._verifier_wakeup.wait()
+            while self._doubted_deaths:
                 async with asyncio.TaskGroup() as group:
-                    for node_id in self._doubted:
+                    for node_id in self._doubted_deaths:
                         group.create_task(self._verify(node_id))
                     await asyncio.sleep(VERIFY_S)
 
@@ -76,6 +78,6 @@ class Liveness:
                 is_alive = await self._answers(node_id)
         except TimeoutError:
             is_alive = False
-        if not is_alive and node_id in self._doubted:
-            del self._doubted[node_id]
+        if not is_alive and node_id in self._doubted_deaths:
+            del self._doubted_deaths[node_id]
             self._tell(node_id, is_alive)

@@ -1,4 +1,8 @@
-"""Saves the node's identity to disk.  The node works from memory, so a full disk stops nothing."""
+"""Saves the node's identity (its id, role, certificate, keys and known managers) to disk.
+
+The node works from the identity in memory.  So if the disk is full, the node keeps running, and the
+write is retried in the background.
+"""
 
 import asyncio
 import logging
@@ -43,17 +47,17 @@ class IdentityWriter:
     ) -> None:
         #: the identity that is on disk
         self.written = written
-        self._newest = newest
+        self._get_newest_identity = newest
         self._ports = ports
         #: called after a new certificate or new trusted roots were written
         self._on_certificates = on_certificates
-        self._unsaved = Bell()
+        self._writer_wakeup = Bell()
         if newest() != written:
             self.write_soon()
 
     def write_soon(self) -> None:
         """Have `run` write the newest identity."""
-        self._unsaved.ring()
+        self._writer_wakeup.ring()
 
     async def write(self, identity: Identity) -> None:
         """Write the identity, and return once it is on disk.  Raises OSError."""
@@ -66,9 +70,9 @@ class IdentityWriter:
     async def run(self) -> None:
         """Write the identity after each `write_soon`, retrying on failure, until cancelled."""
         while True:
-            await self._unsaved.wait()
+            await self._writer_wakeup.wait()
             try:
-                await self.write(self._newest())
+                await self.write(self._get_newest_identity())
             except OSError as error:
                 log.error(  # noqa: TRY400  no trace needed
                     "could not write this node's identity to its disk, trying again",

@@ -14,7 +14,11 @@ from swarmd.ports import Network
 
 
 class LivenessProbe:
-    """Implements `dispatcher.down_checks.Witness` for a manager."""
+    """Lets the leader check a node before it declares the node down.
+
+    This implements `dispatcher.down_checks.Witness`.  `dead` returns the nodes that gossip reports
+    as dead, and `is_alive` returns whether gossip reports a node as alive.
+    """
 
     def __init__(
         self,

@@ -1,6 +1,6 @@
-"""Follows a manager to the address that gossip reports, once the manager answers there.
+"""Updates a manager's stored address when gossip reports a new one and the manager answers there.
 
-All nodes share gossip's keys, so any of them can report any address.  Without verification, a false
+All nodes share gossip's keys, so any node can report any address.  Without verification, a false
 address would replace the right one, even on disk.
 """
 
@@ -32,24 +32,24 @@ class Relocations:
         self._peers = peers
         self._learn = learn
         #: manager → the gossip address that was reported for it, until that host is verified
-        self._reported: dict[NodeID, Address] = {}
-        self._bell = Bell()
+        self._unverified_addresses: dict[NodeID, Address] = {}
+        self._verifier_wakeup = Bell()
 
     def hear(self, member: GossipMember) -> None:
         """Handle gossip's newest report about a node."""
         node_id = NodeID(member.node_id)
-        self._reported.pop(node_id, None)
+        self._unverified_addresses.pop(node_id, None)
         if member.is_live and self._new_address(node_id, member.address):
-            self._reported[node_id] = member.address
-            self._bell.ring()
+            self._unverified_addresses[node_id] = member.address
+            self._verifier_wakeup.ring()
 
     async def run(self) -> None:
         """Verify reported addresses until cancelled."""
         while True:
-            await self._bell.wait()
-            while self._reported:
+            await self._verifier_wakeup.wait()
+            while self._unverified_addresses:
                 async with asyncio.TaskGroup() as group:
-                    for node_id, reported in self._reported.items():
+                    for node_id, reported in self._unverified_addresses.items():
                         group.create_task(self._verify(node_id, reported))
                     await asyncio.sleep(RETRY_S)
 
@@ -59,7 +59,8 @@ class Relocations:
         Returns "" if that address is already known, or the node is not a manager.
         """
         known_managers = self._managers()
-        for manager in elsewhere(known_managers, node_id, reported):
+        updated_managers = elsewhere(known_managers, node_id, reported)
+        for manager in updated_managers:
             if manager not in known_managers:
                 return manager.address
         return ""
@@ -68,6 +69,7 @@ class Relocations:
         address = self._new_address(node_id, reported)
         if address and not await self._peers.answers(address, node_id):
             return
-        if self._reported.get(node_id) == reported:
-            del self._reported[node_id]
-            self._learn(elsewhere(self._managers(), node_id, reported))
+        if self._unverified_addresses.get(node_id) == reported:
+            del self._unverified_addresses[node_id]
+            updated_managers = elsewhere(self._managers(), node_id, reported)
+            self._learn(updated_managers)

@@ -1,4 +1,11 @@
-"""A node in a swarm: its port, gossip, agent and certificate, and its manager if it has that role."""
+"""Defines `Node`, which creates, connects and runs all the parts of one member of a swarm.
+
+The parts include the listener for other nodes, gossip, the agent that runs the tasks, the data
+plane (`planes`: overlay networks, load balancing and DNS), and the manager if the node has that
+role.  The node's *identity* is its id, role, certificate, keys and known managers.  A *session* is
+the agent's connection to the leader.  A new *epoch* of the swarm starts when the swarm is recovered
+or restored; `begun_at` is the time of that start.
+"""
 
 import asyncio
 import logging
@@ -82,6 +89,7 @@ class Node:
     def __init__(
         self, identity: Identity, ports: Ports, settings: NodeSettings, hooks: NodeHooks
     ) -> None:
+        #: the current identity; `placed` updates its address, in case the host's has changed
         self.identity = placed(identity, ports.network)
         #: the node's manager; None on a worker
         self.manager: Manager | None = None
@@ -95,9 +103,9 @@ class Node:
         def credentials() -> Credentials:
             return self.identity.credentials
 
-        self._writer = IdentityWriter(identity, get_identity, ports, self._describe_anew)
-        # Each part is created after the parts that it calls.  It reports back through methods of
-        # the node.
+        self._writer = IdentityWriter(identity, get_identity, ports, self._resend_description)
+        # Each part is created after the parts that it calls.  A part that must call a later part
+        # gets a method of the node as a callback.
         self.trust = Trust(get_identity, self._records, ports.clock, ports.crypto)
         #: the connections to managers
         self.links = ConnectionPool(ports.network, credentials, self.trust.judge_manager)
@@ -113,6 +121,7 @@ class Node:
         self._liveness = Liveness(self._on_liveness, self._answers)
         self._relocations = Relocations(lambda: self.identity.managers, self.peers, self._learn)
         self.planes = self._new_planes()
+        #: drains outside clients from this node, and handles the floating address
         self.entrance = Entrance(
             ports,
             self.planes.proxy,
@@ -162,9 +171,11 @@ class Node:
         )
         self._inventory_source = InventorySource(ports.engine)
         self.inventory = InventoryCache(get_identity, self._records, self.peers)
+        #: runs the checks of `swarmd doctor`
         self.checker = Checker(
             ports, get_identity, self.peers, self.gossip.alive, self.planes, settings.state_dir
         )
+        #: keeps the logs of ended tasks
         self.keeper = Keeper(ports, settings.kept_logs, identity.cluster_id, self._tasks)
         self.images.manage_logs(self.keeper)
         self.log_search = Gatherer(ports, get_identity, self.peers, self.keeper)
@@ -182,7 +193,7 @@ class Node:
         node_id = self.identity.node_id
         settings = self._settings
         planes = DataPlanes(
-            self._ports, self.links, node_id, settings.upstreams, delivery, self._describe_anew
+            self._ports, self.links, node_id, settings.upstreams, delivery, self._resend_description
         )
         planes.tunnel.port = settings.facts.tunnel_port
         return planes
@@ -294,7 +305,7 @@ class Node:
                     ("inventory", self.inventory.run),
                     ("image pruning", self.images.prune),
                     ("volumes", self._runner.run),
-                    ("mirrors", partial(self._mirrors.run, self._describe_anew)),
+                    ("mirrors", partial(self._mirrors.run, self._resend_description)),
                     ("stamps", partial(self.stamps.run, self.agent.get_engine_root)),
                     ("take-overs", self.take_overs.own.run),
                     ("writers", partial(self._faults.watch_writers, self._tasks)),
@@ -335,7 +346,7 @@ class Node:
             self._hooks.api.on_store(manager.store)
         self._hooks.on_change()
 
-    def _describe_anew(self) -> None:
+    def _resend_description(self) -> None:
         self.agent.describe_anew()
 
     def _facts(self) -> NodeFacts:
@@ -367,7 +378,7 @@ class Node:
         self.keep(identity)
         await self._writer.write(identity)
 
-    # ---- the port
+    # ---- the address and port at which other nodes connect
 
     async def _move(self, identity: Identity) -> None:
         """Switch to the identity's new address.
@@ -389,7 +400,7 @@ class Node:
         """Close all connections, so that they are opened again.
 
         After an address change, the old connections get no answers.  After a root certificate is
-        distrusted, they may belong to somebody who stole a certificate.
+        distrusted, an old connection may belong to somebody who stole a certificate.
         """
         self._listener.hang_up()
         self.links.drop_all()
@@ -478,6 +489,7 @@ class Node:
             # The node's current connections lead to managers of the former epoch.
             self.links.drop_all()
         elif announcement.begun_at < before.begun_at and manager is not None and manager.leading:
+            # The sender is or was a leader in a former epoch.  Announce the current epoch to it.
             manager.leading.announcer.hear_of(peer.host)
         return pack(AnnouncementReply(managers=before.managers))
 
@@ -507,7 +519,10 @@ class Node:
         return node is not None and await self.peers.answers(self._address_of(node), node_id)
 
     def _records(self) -> View | None:
-        """Return a view of the swarm's state, or None on a worker."""
+        """Return a view of the swarm's state, or None on a worker.
+
+        The view is not a snapshot, so do not use it across an await.
+        """
         return None if self.manager is None else self.manager.store.glance()
 
     # ---- the agent's session
