@@ -1,4 +1,8 @@
-"""The ports that a daemon is built from."""
+"""Defines `Ports`, the set of all objects through which a daemon does I/O.
+
+A *port* here is an interface to the outside, such as the clock, the disk or the Docker Engine.
+Production passes the real implementations, and the simulator passes its own.
+"""
 
 import asyncio
 from collections.abc import Awaitable, Callable

@@ -1,4 +1,4 @@
-"""What the engine says of the containers that Docker Compose has made."""
+"""Structs that describe the containers of Docker Compose, as the Docker Engine reports them."""
 
 import re
 from collections.abc import Mapping

@@ -1,4 +1,8 @@
-"""The DNS zones in which the leader answers the challenge DNS-01: their providers and servers."""
+"""The interfaces to DNS providers and name servers, for ACME's DNS-01 challenge.
+
+The leader publishes a DNS record to prove to a certificate authority that the swarm controls a host
+name.
+"""
 
 from collections.abc import Mapping, Sequence
 from typing import Protocol

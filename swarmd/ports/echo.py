@@ -1,4 +1,4 @@
-"""The doctor's test packets to another node's address in a cluster network."""
+"""The interface for the test packets that `swarmd doctor` sends over a cluster network."""
 
 from typing import Protocol
 

@@ -1,4 +1,7 @@
-"""The process that reads a git repository for the leader, and deploys its commits."""
+"""The interface to the *follower*: a process that deploys the new commits of a git branch.
+
+The leader starts the process.  The term is unrelated to a follower in Raft.
+"""
 
 from typing import Protocol
 

@@ -1,4 +1,4 @@
-"""The kernel's network: links, routes, rules and held ports."""
+"""The interface to the kernel's networking: devices, routes, firewall rules and reserved ports."""
 
 from collections.abc import AsyncGenerator, Callable, Collection, Mapping, Sequence
 from typing import NamedTuple, Protocol

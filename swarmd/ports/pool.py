@@ -1,7 +1,8 @@
-"""The btrfs file system that holds a host's mirrored volumes.
+"""The interface to the *pool*: the btrfs file system that holds a host's mirrored volumes.
 
-`model.storage.pool` describes its layout.  A *tree* is a writable btrfs subvolume that holds volumes
-as directories, so that one snapshot covers them all at the same instant.
+A *mirrored* volume is copied to another node by sending snapshots.  A *tree* is a writable btrfs
+subvolume that holds volumes as directories, so that one snapshot covers them all at the same
+instant.  `model.storage.pool` describes the pool's layout.
 
 Every method raises ProgramError, whose message says what to do, or OSError.
 """
@@ -73,14 +74,14 @@ class PoolMaker(Protocol):
     async def create(
         self, engine_root: str, device: str, size_bytes: int, *, grows: bool = False
     ) -> None:
-        """Format and mount it, now and at each boot.  See `PoolFile.grows`."""
+        """Format the pool, and mount it now and at each boot.  See `PoolFile.grows`."""
         ...
 
     async def grow(self, engine_root: str, size_bytes: int | None) -> None:
         """Grow a pool that is in use.
 
-        Its file grows to at least `size_bytes`.  With None, the pool fills its device.  After an
-        interruption, `PoolFile.unfinished_bytes` is set, and the call can be repeated.
+        The pool's file grows to at least `size_bytes`.  With None, the pool fills its device.
+        After an interruption, `PoolFile.unfinished_bytes` is set, and the call can be repeated.
         """
         ...
 
@@ -96,7 +97,7 @@ class Pool(Protocol):
         ...
 
     async def probe(self, path: str, *, should_write: bool) -> str:
-        """Return why the pool takes no writes if that is its disk's fault, or else "".
+        """Return the reason if a fault of the disk blocks writes to the pool, and otherwise "".
 
         The call may never return if the disk hangs.  Only with `should_write` does the probe reach
         the disk itself, and each such probe wears the disk a little.
@@ -180,7 +181,7 @@ class Pool(Protocol):
     ) -> None:
         """Store the snapshot that the peer sends, durably.
 
-        It is refused unless it has these volumes, and leaves `reserve_bytes` of the pool free.
+        The snapshot must have these volumes, and must leave `reserve_bytes` of the pool free.
         """
         ...
 

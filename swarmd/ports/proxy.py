@@ -1,4 +1,7 @@
-"""The HTTP proxy of a node: a process of its own, which goes on serving while swarmd is stopped."""
+"""The interface to a node's HTTP proxy.
+
+The proxy is a separate process, so it goes on serving while swarmd is stopped.
+"""
 
 from collections.abc import Collection, Mapping, Sequence
 from typing import Protocol

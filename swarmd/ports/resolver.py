@@ -1,4 +1,7 @@
-"""The ports of a node's DNS resolver: its sockets, a probe of nodes, and its standby process."""
+"""The interfaces that a node's DNS resolver needs: sockets, a probe of nodes, and a standby.
+
+The *standby* is a process that answers the containers' queries while the daemon is stopped.
+"""
 
 from collections.abc import Awaitable, Callable
 from typing import Protocol

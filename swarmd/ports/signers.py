@@ -1,4 +1,4 @@
-"""External CAs, which sign what the leader sends them."""
+"""The interface to external certificate authorities, which sign the leader's requests."""
 
 from typing import Protocol
 

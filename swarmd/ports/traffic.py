@@ -1,4 +1,7 @@
-"""What a proxy tells of the requests that it has passed on: exact counts, and a log of some."""
+"""Describes the requests that a node's HTTP proxy has passed on.
+
+The counts cover every request, but the log has only some of the requests.
+"""
 
 from collections.abc import Mapping, Sequence
 from enum import StrEnum

@@ -1,4 +1,7 @@
-"""Single files of a local volume, which a container may change at any time."""
+"""The interface for reading and changing single files in a local volume.
+
+A `Tree` is the directory tree of one volume.  A container may change its files at any time.
+"""
 
 from collections.abc import Sequence
 from enum import StrEnum

@@ -1,7 +1,9 @@
-"""The files of local volumes, and the repositories that hold their backups.
+"""The interfaces to the files of local volumes, and to the restic repositories of their backups.
 
-A `path` is a `Volume.path`.  Every method raises ProgramError, with what to do about it, or
-OSError.
+A `path` parameter is a `Volume.path`.  A *slot* is one replica of a service, such as `db.1`.  A
+*stamp* is a file beside a volume's data, which tells which copy of the volume this is.
+
+Every method raises ProgramError, whose message says what to do, or OSError.
 """
 
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping, Sequence
@@ -24,7 +26,7 @@ class VolumeFiles(Protocol):
     """The directories of this host's local volumes."""
 
     def check_programs(self) -> None:
-        """Raise unless this host has the programs that a copy needs."""
+        """Raise an error if this host lacks a program that copying a volume needs."""
         ...
 
     async def has_files(self, path: str) -> bool | None:
@@ -51,7 +53,7 @@ class VolumeFiles(Protocol):
         ...
 
     async def write_stamp(self, mountpoint: str, data: bytes) -> None:
-        """Replace that stamp, atomically and durably."""
+        """Replace the volume's stamp, atomically and durably."""
         ...
 
     async def list_stamps(self, engine_root: str) -> Mapping[str, bytes | None] | None:

@@ -1,4 +1,8 @@
-"""A node's VRRP router: a process of its own, which elects the holder of the floating address."""
+"""The interface to a node's VRRP router, which runs as a separate process.
+
+The routers of the nodes elect the *holder* of the *floating address*, an IP address that moves
+between nodes.  A node's *fitness* says how well the node can serve clients.
+"""
 
 from collections.abc import Awaitable, Callable, Collection, Mapping
 from enum import IntEnum
