@@ -1,4 +1,4 @@
-"""Tells which of an engine's networks an overlay can extend."""
+"""Finds the user's local bridge networks whose containers may also join an overlay network."""
 
 from collections.abc import Iterable, Mapping
 from typing import Any
@@ -20,7 +20,9 @@ _GATEWAY_OPTIONS = {
 
 
 async def find_bridges(engine: Engine, names: Iterable[str]) -> dict[str, bool]:
-    """Map the user's bridges among these networks to whether they are internal.  Raises EngineError.
+    """Return `{name: is_internal}` for each of these networks that is a bridge of the user's.
+
+    Raises EngineError.
 
     A bridge that isolates its containers from each other is left out, because an overlay would
     connect them.

@@ -1,4 +1,4 @@
-"""Implements the Engine port with calls to Docker's API.
+"""Implements the interface `ports.Engine` with calls to the API of the local Docker Engine.
 
 The agent repeats calls until the engine is in the desired state.  So errors that mean "already
 done", such as removing a missing container, count as success here.

@@ -1,8 +1,8 @@
-"""Parses the engine's JSON into the port's structs.
+"""Parses the Docker Engine's JSON into the structs of `ports.engine`.
 
-Only the fields in use are declared; the decoder skips the others.  Go writes `null` for an empty
-list or map and omits `omitempty` fields.  So these are optional here, but not in the port's
-structs.
+The private structs here mirror that JSON.  They declare only the fields in use, and the decoder
+skips the others.  Go writes `null` for an empty list or map, and omits `omitempty` fields.  So such
+fields are optional here, but not in the structs of `ports.engine`.
 """
 
 from collections.abc import Mapping

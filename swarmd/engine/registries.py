@@ -1,4 +1,7 @@
-"""The production Registries port: the engine verifies a login, and programs run on the host."""
+"""Implements the interface `Registries`, for logins at image registries.
+
+The Docker Engine verifies a login.  The programs that hand out credentials run on the host.
+"""
 
 import os
 import re
