@@ -1,4 +1,8 @@
-"""Reads the objects of a swarm through Docker's API, for an import, a take-over or a hand-back."""
+"""Reads the objects of a swarm through Docker's API.
+
+Commands use these objects when they import a swarm, take one over from Docker, or hand one back to
+Docker.
+"""
 
 from swarmd.client.http import Client, Json, path
 from swarmd.importing.listed import check_lists, used_networks

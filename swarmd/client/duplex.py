@@ -1,6 +1,7 @@
-"""A connection on which one thread sends while another receives, and each direction ends by itself.
+"""A connection on which one thread sends while another receives, and which can be half-closed.
 
-`ssl.SSLSocket` can do neither, so TLS runs over memory buffers here.
+`ssl.SSLSocket` supports neither two threads nor closing only one direction, so TLS runs over memory
+buffers here.
 """
 
 import contextlib

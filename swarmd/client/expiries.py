@@ -1,4 +1,4 @@
-"""Reads and changes when stacks expire."""
+"""Reads and changes a stack's time to live (TTL), after which the stack expires."""
 
 from http import HTTPStatus
 

@@ -1,4 +1,7 @@
-"""Decides which remembered host a command tries next, and whether it may use a host.  Pure."""
+"""Decides which manager a command tries next, and whether the command may use a host.
+
+The hosts come from the files of the module `remembered`.  This module does no I/O.
+"""
 
 from collections.abc import Mapping
 from enum import Enum

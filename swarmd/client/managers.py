@@ -1,6 +1,8 @@
-"""Sends a command's requests to a working manager of a remembered swarm.
+"""Sends a command's requests to a working manager of a swarm that this user's files remember.
 
-A read that gets no answer is repeated on another manager.  A write that may have arrived is not.
+The module `remembered` stores the swarm's managers in `~/.config/swarmd`.  A read that gets no
+answer is repeated on another manager.  A write that may have arrived is never repeated, because the
+write could then be applied twice.
 """
 
 import contextlib

@@ -1,4 +1,8 @@
-"""The swarms that this user has named.  Each has a file like that of the default swarm."""
+"""Stores the swarms that this user has given names to.
+
+Each named swarm has a file in `~/.config/swarmd/swarms/`, like the file of the default swarm (see
+`remembered`).
+"""
 
 import os
 import re

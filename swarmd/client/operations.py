@@ -1,4 +1,4 @@
-"""Chooses a backup by its time, and follows operations on volumes to their ends."""
+"""Chooses a backup by its time, and waits for operations on volumes, such as moves and restores."""
 
 import re
 import time

@@ -1,7 +1,7 @@
-"""A client that only plans its writes.
+"""Defines `PlannedClient`, an API client for dry runs, which records writes and applies none.
 
-The leader answers each request as if the earlier ones had been applied (`POST /swarmd/plan`).  The
-caller behaves as usual, and nothing changes.
+The leader answers each request as if the earlier writes had been applied (`POST /swarmd/plan`).  So
+the calling code runs as it would with a real client, and nothing in the swarm changes.
 """
 
 import json

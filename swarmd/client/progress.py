@@ -1,4 +1,4 @@
-"""Reports on a blocking step while it takes long."""
+"""Reports progress while a blocking step takes long."""
 
 import contextlib
 import threading

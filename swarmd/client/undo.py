@@ -1,4 +1,9 @@
-"""Describes what a rollback costs with and without data, and follows one with data to its end."""
+"""Describes what a stack's rollback would lose, and waits for a rollback with data to end.
+
+A plain rollback restores only the services' specs.  A rollback *with data*, also called an *undo*,
+restores the volumes too, from a snapshot or backup that was taken before the release.  The present
+data is *set aside*: it is kept under another name.
+"""
 
 from collections.abc import Callable, Sequence
 
@@ -8,6 +13,7 @@ from swarmd.client.polling import poll
 from swarmd.errors import PreconditionError
 from swarmd.lib.advice import NextStep
 
+#: The advice that is shown if the command stops waiting before the rollback has ended.
 GOES_ON = "The rollback goes on without this command: see `swarmd volume ps`"
 _POLL_INTERVAL_S = 0.2
 
@@ -26,7 +32,9 @@ def describe_loss(plan: Json) -> str:
 
 
 def _describe_writes(plan: Json) -> str:
+    """Return a phrase such as "all that was written to db since its snapshot of TIME"."""
     spans = []
+    # Each entry of "Data" is about one set of volumes, which several services may share.
     for home in sorted(plan["Data"], key=lambda home: home["Slot"]):
         *others, last = home.get("Services") or [home["Slot"]]  # a leader before 0.6 names none
         names = f"{', '.join(others)} and {last}" if others else last
@@ -36,7 +44,10 @@ def _describe_writes(plan: Json) -> str:
 
 
 def list_ways_back(client: Client, stack: str, revision: int) -> list[NextStep]:
-    """Return both rollbacks, or none unless one with data could begin now."""
+    """Return the commands for a rollback without data and for one with data.
+
+    Return an empty list if a rollback with data could not begin now.
+    """
     query = {"to": str(revision), "with-data": "1"}
     try:
         plan = client.get(path("swarmd", "stacks", stack, "rollback"), query)
@@ -59,9 +70,9 @@ def list_ways_back(client: Client, stack: str, revision: int) -> list[NextStep]:
 
 
 def await_undo(client: Client, stack: str, show: Callable[[Sequence[str]], None]) -> Sequence[str]:
-    """Wait until the data is back, and return where the later data is.  `show` gets the progress.
+    """Wait until the data is restored, and return lines that say where the replaced data is kept.
 
-    Raises PreconditionError if it has failed.
+    `show` gets the lines of each progress report.  Raises PreconditionError if the rollback fails.
     """
     target = path("swarmd", "stacks", stack, "progress")
     answers = poll(lambda: client.get(target), interval_s=_POLL_INTERVAL_S, advice=GOES_ON)
