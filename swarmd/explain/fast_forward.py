@@ -1,8 +1,9 @@
-"""Shortens updates of many tasks in a forecast.  Pure.
+"""Speeds up the rolling updates of many tasks in a forecast (the simulation in `forecast`).
 
-Replacing tasks one by one scans all nodes for each task.  If that would take too long, the forecast
-replaces more tasks at once, and drops delays that would outlast it.  Every task still gets a
-suitable node, but possibly not the one that the real update chooses.
+Replacing tasks one by one scans all nodes for each task.  If those scans would take too long, the
+forecast replaces more tasks at once, and drops delays that would outlast the forecast.  Every task
+still gets a suitable node, but possibly not the node that the real update chooses.  This module
+does no I/O.
 """
 
 import math

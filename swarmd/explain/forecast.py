@@ -1,9 +1,9 @@
-"""Predicts the effect of changes by running the control passes on a copy of the state.  Pure.
+"""Predicts the effect of changes by running the leader's logic on a copy of the swarm's state.
 
-In the copy every agent succeeds at once, and time passes only when nobody has anything left to do.
-So it tells where tasks would be, and not whether their programs would run.
-A task that another service waits to complete does so at once.
-Schedules start no runs: those are not effects of the changes.
+In the copy, every agent succeeds at once, and time passes only when nothing else is left to do.  So
+a forecast tells where tasks would be, and not whether their programs would run.  If another service
+waits for a task to complete, the task completes at once.  Scheduled jobs do not start, because
+their runs are not effects of the changes.  This module does no I/O.
 """
 
 import copy
@@ -106,7 +106,10 @@ class Forecast:
         )
 
     def _update_fewest_running(self) -> None:
-        """Update `least`.  Call this only when all changes of one moment are applied."""
+        """Update `least`, the fewest running tasks so far.
+
+        Call this only when all changes of one moment are applied.
+        """
         for service_id in self._services_to_recount:
             service = self._tables.service(service_id)
             if service is not None:

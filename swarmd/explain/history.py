@@ -1,6 +1,7 @@
-"""Queries of the history: events by object, node and time, and the state at a past time.  Pure.
+"""Searches the cluster's history by object, node and time, and rebuilds the state at a past time.
 
-Both read chunk by chunk and yield in between, so that the caller can let other work run.
+Both queries read the history chunk by chunk, and yield between chunks, so that the caller can let
+other work run.  This module does no I/O.
 """
 
 from collections.abc import Callable, Iterator

@@ -1,7 +1,8 @@
-"""The runs of a job and how each ended, read from the history.  Pure.
+"""Reads from the cluster's history the runs of a job, and how each run ended.
 
-The store keeps few ended tasks, so it knows only the last runs.  An event does not name its task's
-run.  A task therefore counts for the last run that had begun when the task was created.
+The store keeps few ended tasks, so the store alone knows only the last runs.  A history event does
+not say which run its task belongs to.  A task therefore counts for the last run that had begun when
+the task was created.  This module does no I/O.
 """
 
 import bisect

@@ -1,6 +1,8 @@
-"""Explains why a service has not converged: node refusals, failures and a remedy.  Pure.
+"""Explains why a service has not converged, and suggests a remedy.
 
-It runs the scheduler's own filters, so the reasons that it gives are those that keep tasks waiting.
+The explanation names the tasks' failures, and why each node refuses a waiting task.  This module
+runs the scheduler's own filters, so its reasons are the ones that really keep the tasks waiting.
+It does no I/O.
 """
 
 import re

@@ -1,7 +1,9 @@
-"""Why a task is on its node, and what happened in its slot.  Pure.
+"""Explains why a task is on its node, and what happened to the earlier tasks of its slot.
 
-The placement is explained by what the scheduler recorded when it chose (`Choice`), not by today's load.
-Events come from the cluster's history.  Where that has none, they are derived from the stored tasks.
+A *slot* is one replica of a service, such as `db.1`; a new task replaces the old one in the same
+slot.  The placement is explained by what the scheduler recorded when it chose the node (`Choice`),
+not by today's load.  Events come from the cluster's history.  If the history has none, they are
+derived from the stored tasks.  This module does no I/O.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
