@@ -1,4 +1,4 @@
-"""The production Datagrams port: one bound UDP socket."""
+"""Implements the interface `Datagrams` with one bound UDP socket."""
 
 import asyncio
 import logging

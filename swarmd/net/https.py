@@ -1,4 +1,4 @@
-"""The production Signers port: HTTPS with certificates at both ends."""
+"""Implements the interface `Signers`: HTTPS requests to external CAs, with mutual TLS."""
 
 import asyncio
 import ssl

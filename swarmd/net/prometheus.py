@@ -1,4 +1,4 @@
-"""The production Prometheus port: instant queries over HTTP."""
+"""Implements the interface `Prometheus` with instant queries over HTTP."""
 
 import math
 from typing import Any

@@ -1,4 +1,4 @@
-"""The production Network port: frames over TLS 1.3 over TCP, and UDP datagrams.
+"""Implements the interface `Network`: frames over TLS 1.3 over TCP, and UDP datagrams.
 
 Both queues of a connection are bounded: reading pauses while the caller of `receive` falls behind,
 and `drain` waits while the peer does.  Frames that arrived before the connection ended are still
