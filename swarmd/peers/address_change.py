@@ -2,9 +2,9 @@
 
 An address that the machine never had, such as a cloud's public one or a router's, was set by the
 operator and is kept.  An address that the machine lost is replaced by the source address that now
-reaches the other nodes.  Its interface may only be down, so the node returns to the old address if
-it reappears.  A node never moves from a private address to a public one, where anyone could read
-its overlay traffic.
+reaches the other nodes.  The old interface may only be down, so the node returns to the old address
+if that address reappears.  A node never moves from a private address to a public one, where anyone
+could read its overlay traffic.
 """
 
 import ipaddress
@@ -25,7 +25,8 @@ _UNROUTED_HOSTS = {4: "192.0.2.1", 6: "2001:db8::1"}
 def placed(identity: Identity, network: Network) -> Identity:
     """Return the identity with the address that the node has now.
 
-    `identity.home` is the node's original address, if the node has moved away from it.
+    `identity.home` is the node's original address, if the node has moved away from that address.
+    `identity.is_address_own` is true if the machine has had the node's address on an interface.
     """
     if identity.home and network.is_own(identity.home):
         return msgspec.structs.replace(moved(identity, identity.home), home="")

@@ -1,12 +1,13 @@
-"""Chooses the agent's manager: the leader if local Raft knows it, else each manager in turn.
+"""Chooses the manager to which this node's agent connects for its next session.
+
+On a manager, the local Raft usually knows the leader.  Otherwise the agent tries each known manager
+in turn.  If the agent reaches a Raft follower, it asks that follower for the leader and the list of
+managers, because all managers may have changed while this node was offline.
 
 A host that loses power closes no connection, so the agent's call would hang until a timeout.
-Gossip detects the failure in about a second.  So the agent leaves a manager that gossip reports
-dead at once, and retries it rarely.  If that manager is alive and only its gossip port is blocked,
-just one session is lost.
-
-A follower knows the leader and the other managers.  The agent asks it for them before trying
-another address, because all managers may have changed while this node was offline.
+Gossip detects the failure in about a second.  So when gossip reports a manager as dead, the agent
+leaves that manager at once, and retries it rarely.  If the manager is alive and only its gossip
+port is blocked, just one session is lost.
 """
 
 import asyncio
@@ -30,7 +31,7 @@ from swarmd.wire.packed import pack, unpack
 
 log = logging.getLogger(__name__)
 
-#: The number of rounds over the live managers before a dead one is tried, as that try may be slow.
+#: How often each live manager is tried before the dead ones are.  Trying a dead one may be slow.
 ROUNDS_OF_LIVING = 3
 #: The timeout for asking a manager who the leader is, which it answers from memory.
 DIRECTORY_CALL_S: Seconds = 2.0
@@ -53,7 +54,7 @@ class Leaders(Protocol):
         ...
 
     def hears_leader(self) -> bool:
-        """Whether the leader was heard recently.  If not, it may be a worker by now."""
+        """Whether the leader was heard recently.  If not, that node may be a worker by now."""
         ...
 
     def leader_address(self) -> str:
@@ -91,9 +92,14 @@ class ManagerPicker:
         return self._client
 
     async def renew_leases(self, request: LeaseRenewal) -> int:
-        """Ask all managers at once, and return the first extension.  Raises SwarmError."""
+        """Ask all managers at once to extend this node's leases, and return the first answer.
+
+        A lease lets this node run a replica for a limited time without hearing from the leader.
+        Raises SwarmError.
+        """
         identity = self._identity()
         answers = list[int]()
+        # `own_door` is the address at which this node connects to itself.
         addresses = [
             identity.own_door if manager.node_id == identity.node_id else manager.address
             for manager in identity.managers

@@ -1,7 +1,7 @@
 """Outgoing connections to other nodes: one for each address, opened on demand and then reused.
 
-The peer's certificate is checked before anything is sent.  Every node has a valid certificate, so
-otherwise a worker at a manager's old address could pose as that manager.
+The peer's certificate is checked before anything is sent.  TLS alone is not enough, because every
+node has a valid certificate: a worker at a manager's old address could pose as that manager.
 """
 
 import asyncio
@@ -31,7 +31,7 @@ def address_of(node: Node, own_address: str) -> str:
 
 
 class ConnectionPool:
-    """A node's pool of outgoing connections, which `run` serves."""
+    """A node's pool of outgoing connections.  Pooled calls get answers only while `run` runs."""
 
     def __init__(
         self, network: Network, credentials: Callable[[], Credentials], judge: Judge
@@ -74,7 +74,7 @@ class ConnectionPool:
             link.close()
 
     def renew(self, address: str) -> None:
-        """Use a new connection for later calls after an outage; running calls keep the old one."""
+        """Make later calls to `address` open a new connection.  Running calls keep the old one."""
         if (link := self._open.pop(address, None)) is not None:
             self._retired[link] = address
             link.retire()

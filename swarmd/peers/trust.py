@@ -1,7 +1,8 @@
 """Decides which peers to trust, from certificates, local records and the leader's last message.
 
-A manager has the swarm's records.  A worker learns from its last session which nodes are managers
-and which were demoted, and keeps both on its disk.
+A manager checks a peer against the swarm's records.  A worker has no records.  It learns from the
+leader which nodes are managers and which were demoted, and keeps both lists on its disk.  A peer's
+`Standing` is what the records say about the peer, such as its role; it is None on a worker.
 """
 
 from collections.abc import Callable
@@ -56,8 +57,8 @@ class Trust:
         Raises NotPermittedError, or NotManagerError for an API request that a demoted manager
         forwards.
         """
-        # A summons may come from the leader of a recovered or restored swarm.  Our records are
-        # older than that, and may not know this leader, so they are not consulted.
+        # With SUMMON, the leader of a recovered or restored swarm announces itself.  Our records
+        # are older than the recovery, and may not know this leader, so they are not consulted.
         standing = None if method == methods.SUMMON else self._read_peer_standing(peer)
         policy = self._get_policy()
         if method == methods.FORWARD and _was_manager(peer, policy, standing):
