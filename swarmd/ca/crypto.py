@@ -1,4 +1,4 @@
-"""The real Crypto port: ECDSA P-256 certificates and AES-256-GCM seals, on `cryptography`.
+"""Implements the interface `Crypto`: ECDSA P-256 certificates and AES-256-GCM encryption.
 
 Every certificate carries what Python 3.13's VERIFY_X509_STRICT asks for: critical basicConstraints
 and keyUsage, subject and authority key identifiers.  The facts are written where Docker's nodes

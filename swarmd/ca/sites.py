@@ -1,4 +1,7 @@
-"""Certificates for the hosts of routes: those of the swarm's own CA, and those that users bring."""
+"""Handles the TLS certificates for the host names of HTTP routes.
+
+The swarm's own CA issues such a certificate, or a user supplies one.
+"""
 
 import functools
 import math
