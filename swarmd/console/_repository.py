@@ -1,8 +1,8 @@
-"""The swarm's first repository for backups, as an administrator enters it.
+"""Sets up the swarm's first backup repository from the form that an administrator fills in.
 
-The browser generates the password, and the plan returns the file that is needed for a rebuild.
-Neither is stored until the plan is applied, so the user has the file before any backup depends on
-it.
+The browser generates the repository's password.  The plan returns the file that is needed to
+rebuild the swarm from its backups.  Nothing is stored until the plan is applied, so the user has
+that file before any backup depends on it.
 """
 
 import msgspec

@@ -1,8 +1,9 @@
 """Keeps the stack's files in step with changes that a user makes on a service's page.
 
-A new number of replicas or a new image goes into the project's stored file, which is then deployed.
-That needs the role deploy, and a deployment that changes nothing else; `chores` checks that.  Any
-other change is made by `actions`, and its plan says what the next deployment does to it.
+A new number of replicas or a new image is written into the stack's stored Compose file, and the
+file is then deployed.  This requires the role `deploy`, and the deployment must change nothing
+else; `chores` checks that.  `actions` makes any other change directly on the service, and the plan
+then says what the next deployment will do to that change.
 """
 
 import re

@@ -1,6 +1,7 @@
 """Serves a stack's page: its source, its files, and requests to change the whole stack.
 
-Such a change is a `Chore`.  `chores` plans and applies it, in the planner's process.
+Such a change, for example a stop or a removal, is a `Chore`.  The module `chores` plans and applies
+it in a child process (see `planner`).
 """
 
 import hashlib

@@ -1,4 +1,4 @@
-"""The page's files, compressed once, and the headers that confine the page."""
+"""Serves the console's static files, compressed once, with headers that restrict the page."""
 
 import base64
 import gzip

@@ -1,7 +1,8 @@
-"""Plans and applies the changes of a whole stack, in the process of `planner`.
+"""Plans and applies *chores*: changes of a whole stack, such as a stop, an edit or a removal.
 
-To apply a change, this module makes the plan a second time.  It goes on only if the new plan is
-the same as the one that the user has seen.
+This code runs in the child process of `planner`, which has limits on memory and time.  To apply a
+change, this module makes the plan a second time, and goes on only if the new plan is the same as
+the one that the user has seen.
 """
 
 import graphlib

@@ -1,4 +1,8 @@
-"""What a page loads on demand, because it is too large or too confidential for the feed."""
+"""Loads the data that a browser page asks for on demand, such as a service's tasks and specs.
+
+This data is too large or too confidential for the *feed*, the copy of the swarm's state that is
+streamed to all open pages.
+"""
 
 import json
 from collections.abc import Collection, Mapping, Sequence

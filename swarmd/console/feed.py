@@ -1,4 +1,8 @@
-"""Keeps one copy of the swarm's state for all open pages.  Without a page it makes no request."""
+"""Keeps one copy of the swarm's state, and streams it to all open browser pages.
+
+A page first gets whole tables, and then only their changes.  While no page is open, the feed makes
+no request to the daemon.
+"""
 
 import asyncio
 from collections.abc import AsyncGenerator
@@ -77,10 +81,10 @@ class Feed:
 
     async def messages(self, rights: Rights) -> AsyncGenerator[str, None]:
         """Yield the state as far as `rights` allow, and then its changes."""
-        bell = Bell()
+        state_changed = Bell()
         sent_serial = None
         sent: Tables = {}
-        self._pages.add(bell)
+        self._pages.add(state_changed)
         self._page_opened.ring()
         try:
             while True:
@@ -93,10 +97,10 @@ class Feed:
                     )
                     del before  # Do not hold a whole copy of the state while suspended.
                     yield _encode_message(**update, error=self._error)
-                if not await bell.wait(_KEEPALIVE_S):
+                if not await state_changed.wait(_KEEPALIVE_S):
                     yield "{}"
         finally:
-            self._pages.remove(bell)
+            self._pages.remove(state_changed)
 
     def _filter_tables(self, rights: Rights) -> Tables:
         if not self._tables:

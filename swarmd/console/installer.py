@@ -1,7 +1,7 @@
-"""Describes, plans and installs an app, in the process of `planner`.
+"""Describes, plans and installs an app from a template, in the child process of `planner`.
 
-A saved plan can neither pull images nor fill volumes.  So an installation plans again, and goes on
-only if it arrives at the plan that the user has seen.
+A saved plan can neither pull images nor fill volumes.  So an installation makes the plan again, and
+goes on only if the new plan is the same as the one that the user has seen.
 """
 
 import hashlib

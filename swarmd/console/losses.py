@@ -1,7 +1,9 @@
-"""Takes a step that decides about a slot's lost data: accepts the loss, or returns to the data.
+"""Lets a user decide about a replica's lost data: accept the loss, or return to that data.
 
-Only a step that a problem advises at that moment is taken.  The plan's version is a digest of those
-problems, so a loss that has come since the user saw the plan is not accepted with it.
+A *problem* is an entry in the leader's list of what is wrong, and it advises *steps*, which are
+commands.  The console takes a step only if a problem advises that step at that moment.  A plan's
+version is a digest of the advising problems.  So if another loss occurs after the user saw the
+plan, the version differs, and the plan is refused.
 """
 
 import hashlib
@@ -26,7 +28,7 @@ class Decision(msgspec.Struct, frozen=True, kw_only=True):
 
 
 async def plan(client: Client, _user: User, decision: Decision) -> Json:
-    """Say which problems the step decides, and what it costs."""
+    """Return the titles of the problems that advise the step, and what the step would cost."""
     _build_request(decision)  # This refuses a step that the console cannot take.
     advising = [
         (problem, step)
@@ -60,7 +62,7 @@ async def apply(client: Client, user: User, decision: Decision) -> None:
 
 
 def _build_request(decision: Decision) -> tuple[str, str]:
-    """The path of the loss, and the node to return to, if any.  Raises HttpError."""
+    """Return the API path of the loss, and the node to return to or "".  Raises HttpError."""
     match decision.args:
         case ("swarmd", "volume", "accept-loss", slot):
             node = ""

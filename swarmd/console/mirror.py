@@ -1,4 +1,7 @@
-"""A copy of the swarm's nodes and tasks, which are too many to list after every change."""
+"""Keeps the console's copy of the swarm's nodes and tasks, and updates that copy incrementally.
+
+The nodes and tasks are too many to list them all again after every change.
+"""
 
 import msgspec
 

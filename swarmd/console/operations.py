@@ -1,7 +1,8 @@
-"""Backs up, restores and moves the data of a sticky slot, and cancels such operations.
+"""Backs up, restores and moves the data of one replica, and cancels such operations.
 
-The daemon's dry run is the plan.  Its version is a digest of what it would stop and replace, so an
-operation is refused if that has changed since the user saw it.
+A *slot* is one replica of a service, such as `db.1`.  The user first sees a *plan*, which is the
+daemon's dry run of the operation.  The plan's version is a digest of what the operation would stop
+and replace.  The operation is refused if that digest has changed since the user saw the plan.
 """
 
 import hashlib

@@ -1,8 +1,9 @@
-"""Handles one upload or app, in a process that limits its memory and that the console can kill.
+"""The child process in which the console handles one uploaded Compose file or one app template.
 
-A thread would not do.  `compose.reading.budget` bounds the loading, but not the specs: a few lines
-can name a large file thousands of times.  A file on the host, such as a named pipe, can also block
-for ever.
+The process limits its own memory, and the console can kill it.  A thread would allow neither.
+`compose.reading.budget` limits the loading of a file, but not the size of the resulting specs: a
+few lines can name a large file thousands of times.  Reading a file on the host, such as a named
+pipe, can also block for ever.
 """
 
 import json

@@ -1,7 +1,8 @@
-"""Deploys an upload to a stack that `swarmd up` has made, in the process of `planner`.
+"""Deploys uploaded Compose files to a *project*: a stack that `swarmd up` has created.
 
-It takes the same steps as `up`.  As with an app, applying makes the plan again, and goes on only if
-that is the plan that the user has seen.
+This code runs in the child process of `planner`, and takes the same steps as `up`.  To apply a
+plan, this module makes the plan again, and goes on only if the new plan is the same as the one that
+the user has seen.
 """
 
 import contextlib

@@ -1,7 +1,8 @@
 """Deploys uploaded Compose files, and rolls stacks back.
 
-`planner` reads an upload in a private directory, with the same steps as the command line.
-Deploying applies the plan that it saved.  A project's plan cannot be saved; see `projects`.
+The child process of `planner` reads an upload in a private directory, with the same steps as the
+command line, and saves a plan.  Deploying applies that saved plan.  A stack that `swarmd up` has
+created (a *project*) cannot have a saved plan; see `projects`.
 """
 
 import asyncio

@@ -1,4 +1,7 @@
-"""Lists and revokes the tokens of the API.  The console makes none, so no secret passes through it."""
+"""Lists and revokes the tokens of the API.
+
+The console cannot create a token, so no token's secret passes through the console.
+"""
 
 import logging
 from urllib.parse import quote
