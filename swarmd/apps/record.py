@@ -1,7 +1,7 @@
-"""What a stack remembers of its template.
+"""Stores which template an app was installed from, and what the user chose.
 
-It is a config of the stack, so revisions, rollbacks and backups include it.  Whoever may deploy the
-stack can write it, so it holds no permissions.
+This *record* is a Docker config of the stack, so revisions, rollbacks and backups include it.
+Whoever may deploy the stack can write the record, so the record must not hold permissions.
 """
 
 import base64

@@ -1,7 +1,8 @@
-"""Markers, which stand for secrets while a template's texts are combined.  Pure.
+"""Defines *markers*: placeholders for secrets, used while a template's texts are combined.
 
-The client never knows a generated value.  A marker passes through Compose's interpolation in its
-place, and finally becomes a `{{secret "NAME"}}` for the node.
+The client never knows the value of a generated secret.  So a marker passes through Compose's
+interpolation instead of the value.  At the end the marker becomes `{{secret "NAME"}}`, which the
+node fills in.  This module does no I/O.
 """
 
 import re

@@ -1,7 +1,8 @@
 """Evaluates a template's variables and generators.  Pure.
 
-Nothing here is random: the swarm makes the secrets, and other values follow from the record.  So an
-upgrade arrives at the same values as the installation.
+A *generator* stands for a value that has to be made up, such as a password.  Nothing here is
+random: the swarm generates the secrets, and the other values follow from the app's stored record
+(see `record`).  So an upgrade arrives at the same values as the installation.
 """
 
 import json
