@@ -1,7 +1,9 @@
 """Finds out whether this node reaches the tasks that its clients need.
 
-All nodes may lose a task, or find it again, a few seconds apart.  That is no reason to move the
-floating address.  So the holder is judged by its best recent result, and any other node by its worst.
+The result helps to decide which node holds the floating address, an IP address that moves between
+nodes.  All nodes may lose a task, or find it again, a few seconds apart, and such a difference
+should not move the address.  So the current holder is judged by its best recent result, and any
+other node by its worst.
 """
 
 import asyncio

@@ -1,4 +1,8 @@
-"""Sends clients to other nodes while this one is drained, or its host is about to stop."""
+"""Sends clients to other nodes while this one is drained, or its host is about to stop.
+
+Clients arrive through a load balancer, which polls the node's *health path* (a URL), or at the
+*floating address*, an IP address that moves between nodes.  `Entrance` controls both.
+"""
 
 import asyncio
 import contextlib

@@ -1,7 +1,14 @@
-"""Keeps this node's VRRP router in line with the leader's plan, and tells it how fit the node is.
+"""Supervises this node's VRRP router, which takes part in electing who has the floating address.
 
-The routers elect the holder without swarmd.  Until a node has heard from a leader, it keeps the
-router that it has.
+The *floating address* is an IP address that moves between nodes.  The leader's *plan* names that
+address and the *candidates*, the nodes that may have it.  The candidates' routers (keepalived)
+elect the *holder* among themselves.  swarmd only configures its router and reports the node's
+*fitness*: how well the node can serve clients.  Until a node has heard from a leader, its router
+keeps the configuration that it has.
+
+In a *hand-over*, the holder gives up the address, and the new holder *relays* the packets of open
+connections back to the old one.  Where a provider routes the address, a holder *claims* the address
+by running the operator's program.  `_claimant` decides which of several holders does so.
 """
 
 import asyncio
@@ -30,11 +37,11 @@ from swarmd.wire.packed import pack, unpack
 log = logging.getLogger(__name__)
 
 _CHECK_INTERVAL_S: Seconds = 1.0
-#: How often a holder with a program asks the others, and how long it waits for their answers.  So
-#: it notices a death within twice this time.
+#: How often a holder that has a claiming program asks its peers whether they hold the address too,
+#: and how long it waits for their answers.  So it notices a dead peer within twice this time.
 _STANDING_INTERVAL_S: Seconds = 2.0
 #: A router that hears no other router takes the address within this time from its start.  If the
-#: address arrives later, it therefore came from another holder.
+#: address arrives later than that, the address must have come from another holder.
 _LISTENING_S: Seconds = 10.0
 #: The time-outs of the three steps of a hand-over.  Together they must be less than
 #: `RELAY_LIFETIME_S`.
@@ -57,7 +64,7 @@ CallHost = Callable[[str, str], Awaitable[bytes]]
 
 
 class FloatingLoop:
-    """One node's part in the floating address.
+    """Runs one node's VRRP router, and claims the floating address while the node holds it.
 
     `program` is the operator's program that moves the address, or "" if there is none.
     """
@@ -78,8 +85,9 @@ class FloatingLoop:
         self._call_node = call_node
         self._node_id = node_id
         self._program = program
-        self._bell = Bell()
-        self._claim_bell = Bell()
+        self._reconcile_wakeup = Bell()
+        self._claim_wakeup = Bell()
+        #: Lets `settle` wait for a pass of the loop in `run` that begins after the call.
         self._settled = Settled()
         self._plan: FloatingPlan | None = None
         #: False until a leader was heard; until then, a `_plan` of None means "unknown"
@@ -101,12 +109,13 @@ class FloatingLoop:
         self._claim = Claim(0.0)
         #: when each peer that the plan no longer has is dropped
         self._former_peers: dict[str, Seconds] = {}
+        #: The last error of the router, of claiming and of a restart; each is "" if there is none.
         self._router_problem = ""
         self._claim_problem = ""
         self._restart_problem = ""
         #: Since when the router has needed a restart.
         self._outdated_since: Seconds | None = None
-        #: When to try that restart next.
+        #: When to try the router's restart next.
         self._restart_at: Seconds = 0.0
         #: Used by `answer_check` and before a restart.  A start checks the config by itself.
         self.check_config: CheckVrrpConfig | None = None
@@ -137,16 +146,16 @@ class FloatingLoop:
         return is_candidate and self._fitness is not Fitness.FAILING and not self._has_drained
 
     def follow(self, plan: FloatingPlan | None) -> None:
-        """Take the leader's plan; None if this node is no candidate."""
+        """Store the leader's plan, which is None if this node is not a candidate."""
         self._plan = plan
         self._knows_plan = True
-        self._bell.ring()
+        self._reconcile_wakeup.ring()
 
     async def settle(self) -> None:
         """Wait until the router knows whether the node is draining, and a hand-over has ended."""
         if self.is_needed:
             self._settled.tell()
-            self._bell.ring()
+            self._reconcile_wakeup.ring()
             await self._settled.wait()
 
     def list_faults(self) -> Iterator[Fault]:
@@ -159,7 +168,7 @@ class FloatingLoop:
                 yield Fault(kind=FaultKind.FLOATING_CLAIM, detail=self._claim_problem)
 
     async def answer_check(self, _peer: Peer | None, payload: bytes) -> bytes:
-        """Answer a `FloatingPlan` with why this node could not follow it, or with "" if it could."""
+        """Check the `FloatingPlan` in `payload`.  Return why this node cannot follow it, or ""."""
         plan = unpack(payload, FloatingPlan)
         try:
             links = await self._kernel.list_links()
@@ -225,7 +234,7 @@ class FloatingLoop:
                     self._router_problem = str(error)
                     self._set_held_config(None)
                 self._settled.end(generation)
-                await self._bell.wait(_CHECK_INTERVAL_S if self.is_needed else None)
+                await self._reconcile_wakeup.wait(_CHECK_INTERVAL_S if self.is_needed else None)
 
     async def _reconcile(self) -> None:
         """Make the router follow the plan, restart it after an update, and set its fitness."""
@@ -317,7 +326,7 @@ class FloatingLoop:
     async def _prepare_restart(self, config: VrrpConfig, waited_s: Seconds) -> str:
         """Prepare a restart of the router.
 
-        Return why it would do harm now, or "" if it would not.
+        Return the reason why a restart would do harm now, or "" if a restart is safe.
         """
         try:
             if self.check_config:
@@ -346,9 +355,10 @@ class FloatingLoop:
 
     def _judge_fitness(self) -> Fitness | None:
         """Return the node's fitness, or None while a swarmd that has just started does not know it."""
-        is_answering = self._proxy.is_answering
+        is_answering = self._proxy.is_answering  # None means that this is not known yet.
         if is_answering is False:
             return Fitness.FAILING
+        # The shortfall is 0 if this node reaches the tasks that clients need, and None if unknown.
         shortfall = self.reach.judge(is_holder=self.gets_clients) if self.reach else 0
         if self._proxy.is_draining:
             return Fitness.FAILING if shortfall else Fitness.DRAINING
@@ -396,7 +406,7 @@ class FloatingLoop:
         return True
 
     async def _wait_for_move(self, config: VrrpConfig, timeout_s: Seconds) -> bool:
-        """Wait for the address to leave this host or come to it.  Return whether it did in time."""
+        """Wait until this host gains or loses the address.  Return False after the timeout."""
         loop = asyncio.get_running_loop()
         deadline = loop.time() + timeout_s
         was_holder = self.is_holder
@@ -416,12 +426,12 @@ class FloatingLoop:
                 self.is_holder and now - self._supervised_since > _LISTENING_S
             )
             self._claim = Claim(now)
-            self._claim_bell.ring()
+            self._claim_wakeup.ring()
 
     async def _claim_while_holding(self) -> None:
         """Keep claiming the address while this node holds it.
 
-        This runs beside the rounds, because a provider may take long.
+        This is a separate task from the loop in `run`, because the provider's answer may take long.
         """
         loop = asyncio.get_running_loop()
         while True:
@@ -442,7 +452,7 @@ class FloatingLoop:
                 pause_s = max(0.0, began_at + _STANDING_INTERVAL_S - loop.time())
             else:
                 pause_s = RETRY_INTERVAL_S if self._claim_problem else CLAIM_INTERVAL_S
-            await self._claim_bell.wait(pause_s)
+            await self._claim_wakeup.wait(pause_s)
 
     async def _run_program_if_due(self, config: VrrpConfig) -> None:
         """Compare this node with the other holders, and run the program if it is the claimant."""
@@ -501,7 +511,7 @@ class FloatingLoop:
     async def _call_peer(self, host: str, method: str) -> bytes:
         """Call a peer of the router.
 
-        It is called by its node id if possible, because its address does not tell its port.
+        Find the peer by its node id if possible, because `host` alone does not tell the port.
         """
         candidates = self._plan.candidates if self._plan else {}
         for node_id, source in candidates.items():

@@ -1,4 +1,7 @@
-"""What keeps a node from holding the floating address.  Each error says what to do."""
+"""Checks whether this node can hold the floating address, an IP address that moves between nodes.
+
+A failed check raises an error that tells the operator what to do.
+"""
 
 from collections.abc import Sequence
 
