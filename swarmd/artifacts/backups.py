@@ -1,7 +1,8 @@
-"""Saves, prunes and reads the artifacts in the repository of the swarm's state.
+"""Saves, prunes and reads *artifacts*: the built images and folder contents that clients sent.
 
-Only managers have that repository's password. So they pass an artifact on to other nodes, and only
-to a node that has a task which needs it.
+The artifacts are kept in the backup repository of the swarm's state.  Only managers have that
+repository's password.  So a manager reads an artifact for another node, and only if that node has a
+task which needs the artifact.
 """
 
 import asyncio

@@ -1,7 +1,8 @@
 """Finds which artifacts a state of the swarm needs, and which snapshots hold them. Pure.
 
-An artifact's name stands for its content, so one snapshot serves all backups of the state. The tags
-of those backups name the artifacts that they need, which keeps the artifacts from being pruned.
+An *artifact* is a built image, or a version of a folder, that a client has sent.  Its name
+identifies its content, so one snapshot of the artifact serves all backups of the state.  Each
+backup has tags that name the artifacts that it needs, and a tagged artifact is not pruned.
 """
 
 import hashlib
