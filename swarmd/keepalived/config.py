@@ -9,6 +9,9 @@ is.
 While swarmd is not running, a router may keep the address, but may not take it.  The other routers
 may have dropped it from their lists of peers meanwhile.  It would then hear nothing from them, and
 wrongly conclude that they are dead.
+
+The *holder* is the node that has the floating address.  A node's *fitness* says how well the node
+can serve clients.
 """
 
 import os.path

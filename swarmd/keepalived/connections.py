@@ -1,8 +1,9 @@
-"""Keeps TCP connections alive while keepalived moves their address.
+"""Keeps TCP connections alive while keepalived moves the floating address to another node.
 
-The old holder retains the address as a local route, which it hides from ARP.  The new holder relays
-to it the packets of each connection whose SYN it has not seen.  Answers go straight to the client.
-If the address moves again meanwhile, the relays form a chain.
+The *holder* is the node that has the address.  The old holder retains the address as a local route,
+and hides it from ARP.  If the new holder gets a packet of a connection whose SYN it has not seen,
+it relays the packet to the old holder.  The old holder's answers go straight to the client.  If the
+address moves again meanwhile, the relays form a chain.
 """
 
 from collections.abc import Mapping

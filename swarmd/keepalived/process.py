@@ -1,4 +1,8 @@
-"""Starts keepalived, and talks to it through files in memory."""
+"""Starts keepalived, and talks to it through files in memory.
+
+keepalived is the node's VRRP *router*.  The routers elect the node that holds the floating address,
+by each node's *fitness*: how well the node can serve clients.
+"""
 
 import asyncio
 import contextlib
