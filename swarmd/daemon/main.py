@@ -161,7 +161,7 @@ def _choose_engine_socket(engine: str, inherited: Sequence[Inherited]) -> str:
     """Return the engine's socket.
 
     If swarmd has taken over Docker's socket, use the path in `$SWARMD_ENGINE`, which always leads to
-    the engine.  That does not apply if `engine` names a different socket.
+    the engine.  But if `engine` names a different socket, use `engine`.
     """
     direct = os.environ.get("SWARMD_ENGINE", "")
     if direct and any(listener.name == FRONT for listener in inherited):
@@ -184,7 +184,7 @@ async def run(
 ) -> bool:
     """Run the daemon until a signal.  Return True if it stopped for a restart after an upgrade.
 
-    It serves the inherited sockets in `held` as well.
+    Besides the sockets of `config`, the daemon serves `held`: the sockets that systemd passed in.
     """
     check_aiohttp()
     if not pinned.has_known_files():
@@ -200,16 +200,16 @@ async def run(
     if guard is not None:
         guard.on_refusal = on_import_refused
     async with asyncio.TaskGroup() as group:
-        feeding = group.create_task(
+        watchdog_task = group.create_task(
             systemd.feed_watchdog(lambda: stop.is_urgent() and not stop.is_set())
         )
-        trimming = group.create_task(footprint.trim_heap_when_idle())
-        # The disk comes first, because its lock keeps a second daemon from writing the log.
+        heap_trim_task = group.create_task(footprint.trim_heap_when_idle())
+        # Open the disk first, because its lock keeps a second daemon from writing the log file.
         disk = FileDisk(Path(config.state_dir))
         with contextlib.closing(disk), keeping(config.state_dir):
             await _run(config, held, disk, stop)
-        feeding.cancel()
-        trimming.cancel()
+        watchdog_task.cancel()
+        heap_trim_task.cancel()
     return stop.is_restart
 
 
@@ -372,7 +372,7 @@ async def _serve(
         async with server:
             task_socket = group.create_task(serve_tasks(daemon, router, upstream, config.state_dir))
             running = group.create_task(daemon.run())
-            listening = group.create_task(
+            remote_api_task = group.create_task(
                 supervise(
                     "remote API", lambda: remote.run(router), SystemRandom().uniform, daemon.crashes
                 )
@@ -385,7 +385,7 @@ async def _serve(
             await stop.wait()
             log.info("stopping")
             await daemon.prepare_stop()
-            listening.cancel()
+            remote_api_task.cancel()
         task_socket.cancel()
         running.cancel()
 
@@ -408,9 +408,9 @@ def _find_api_socket(hosts: Sequence[str]) -> str:
 def calm_collector() -> None:
     """Tune the garbage collector so that it does not stall the event loop.
 
-    Objects from start-up live as long as the process, and records are untracked, so neither needs
-    scanning.  Young objects are collected in small batches.  Full collections take a tenth of a
-    second at 100,000 tasks, so they are made rare.
+    Objects from start-up live as long as the process, and the collector does not track the swarm's
+    records, so neither needs scanning.  Young objects are collected in small batches.  Full
+    collections take a tenth of a second at 100,000 tasks, so they are made rare.
     """
     gc.freeze()
     gc.set_threshold(5_000, 10, 1_000)

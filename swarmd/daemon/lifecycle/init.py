@@ -1,4 +1,9 @@
-"""Creates a swarm: its keys, its first records, and the node that writes them."""
+"""Creates a swarm, for `swarm init`: its keys, its first records, and its first node.
+
+In a *take-over*, the new swarm continues a swarm of Docker's, the *predecessor*, and keeps the
+predecessor's cluster id and node id.  It then begins a new *epoch* (`Cluster.begun_at`), as a
+recovered or restored swarm does, so that nodes can tell it from earlier swarms with those ids.
+"""
 
 import asyncio
 import logging
@@ -38,15 +43,15 @@ from swarmd.store.sequencer import Write
 from swarmd.wire.swarm import InitRequest, Predecessor
 
 GOSSIP_KEY_BYTES = 32
-#: An epoch begins this much early, because certificates are dated to the second, and a manager
-#: renews one that is older than its epoch.
+#: A new epoch is backdated by this much.  Certificates are dated only to the second, and a manager
+#: would renew a certificate that seems older than the epoch.
 _EPOCH_LEAD = 2 * SECOND
 
 log = logging.getLogger(__name__)
 
 
 class Founding(msgspec.Struct, frozen=True, kw_only=True):
-    """What `swarm init` asks for."""
+    """The settings of a new swarm and its first node, from the request of `swarm init`."""
 
     spec: ClusterSpec
     listen_address: Address
@@ -145,7 +150,7 @@ def genesis(
     """Return the first entry of the log: the cluster, its first node, and the ingress network.
 
     The ingress network avoids the host's subnets (`taken`) if the address pool has room.  In a
-    take-over it is left out, because the Docker swarm's own arrives with its other networks.
+    take-over it is left out, because the predecessor's ingress network is imported later.
     """
     member = Member(
         raft_id=identity.raft_id,
@@ -200,7 +205,7 @@ async def begin(request: InitRequest, addresses: Addresses, runner: NodeRunner) 
     identity, cluster = found(founding, runner.ports, own_root)
     name_servers = runner.settings.upstreams().needed
     subnets = host_subnets(await look_at_host(runner.ports.kernel, name_servers))
-    with runner.on_trial():
+    with runner.on_trial():  # A failure of the node goes to the client, and the daemon stays up.
         try:
             identity = await _save_with_empty_log(identity, runner)
             node = runner.begin(identity)

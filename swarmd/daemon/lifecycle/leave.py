@@ -38,7 +38,11 @@ _POLL_INTERVAL_S: Seconds = 0.5
 
 
 async def depart(get_node: Callable[[], Node | None], run: str) -> Departure:
-    """See `api.docker.swarm.Depart`.  `run` is the id of a forced leave, or "" for a forecast."""
+    """Return what becomes of this node's data if the node leaves; see `api.docker.swarm.Depart`.
+
+    `run` is the id of a forced leave, which waits until the leader has moved the data that can be
+    moved.  If `run` is "", nothing moves, and the result is only a forecast.
+    """
     node = get_node()
     # A node that the others refuse can move nothing, and has to leave in order to join again.
     if node is None or explain_refusal(node) or not _may_have_data(node):
@@ -62,6 +66,7 @@ def _may_have_data(node: Node) -> bool:
 
 
 def _list_running_slots(node: Node) -> list[str]:
+    """Return the replicas that run here and are tied to their data, as names such as `db.1`."""
     tasks = (local for local in node.agent.tasks() if local.is_wanted)
     slots = {
         home_slot(local.spec.labels, local.spec.name, local.task.slot)
@@ -112,7 +117,10 @@ def _assess_departure_locally(node: Node, reason: str) -> Departure:
 
 
 async def leave(runner: NodeRunner) -> None:
-    """Stop the node and remove what it created.  Raises UnavailableError without the engine."""
+    """Stop the node and remove what it created.
+
+    Raises UnavailableError if the Docker Engine does not answer.
+    """
     node = runner.node or _build_locked_node(runner)
     ports = runner.ports
     if node is None:
@@ -182,7 +190,10 @@ async def _remove_leftovers(node: Node, ports: Ports) -> None:
 
 
 async def _end_mirrors(ports: Ports) -> None:
-    """Delete the pool's snapshots, which nothing would tidy later.  A last copy becomes a volume."""
+    """Delete the snapshots of mirrored volumes from the pool, the btrfs file system that has them.
+
+    Nothing would delete them after the node has left.  A last copy of data becomes a volume.
+    """
     try:
         if pool := await LocalPool.find(ports):
             for subject in await pool.port.list_names(f"{pool.path}/{SNAPSHOTS}"):

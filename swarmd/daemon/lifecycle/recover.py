@@ -28,7 +28,7 @@ from swarmd.wire.swarm import InitRequest
 #: The wait for the other managers to count as lost.  It is long enough to detect a host that lost
 #: power, and to finish an election.
 LOST_S: Seconds = 12.0
-#: The interval at which that wait checks the managers.
+#: The interval between checks of whether the other managers are lost.
 LOOK_S: Seconds = 0.25
 
 _NO_VOTE_MESSAGE = (
@@ -58,8 +58,9 @@ async def begin(request: InitRequest, runner: NodeRunner) -> NodeID:
     old_identity = await _apply_addresses(node.identity, request, runner.ports)
     # A host without a clock battery may not know the time yet, so use at least the store's time.
     now = max(runner.ports.clock.wall(), manager.store.now())
-    identity = alone(old_identity, to_logical_time(manager.store.glance().cluster, now))
-    with runner.on_trial():
+    new_epoch = to_logical_time(manager.store.glance().cluster, now)
+    identity = alone(old_identity, new_epoch)  # This identity makes the node the only manager.
+    with runner.on_trial():  # A failure of the node goes to the client, and the daemon stays up.
         await _restart_alone(old_identity, identity, runner)
         try:
             async with asyncio.timeout(READY_S):
@@ -78,7 +79,10 @@ def _manager_of(node: Node) -> Manager:
 
 
 async def _check_lost(manager: Manager) -> None:
-    """Wait until the others are lost.  Raises BadRequestError if they could still have a leader."""
+    """Wait until the other managers count as lost.
+
+    Raises BadRequestError if the swarm could still have a leader after `LOST_S`.
+    """
     if not manager.raft.status().is_voter:
         raise UnavailableError(_NO_VOTE_MESSAGE)
     try:
@@ -115,7 +119,7 @@ async def _apply_addresses(identity: Identity, request: InitRequest, ports: Port
 async def _restart_alone(old_identity: Identity, identity: Identity, runner: NodeRunner) -> None:
     """Stop the node, and start it as the only manager.
 
-    On a failure, start it as it was before and raise UnavailableError.
+    On a failure, start the node with `old_identity` and raise UnavailableError.
     """
     try:
         await runner.end()
@@ -125,7 +129,7 @@ async def _restart_alone(old_identity: Identity, identity: Identity, runner: Nod
         runner.begin(old_identity).keep(old_identity)
         raise UnavailableError(f"the swarm could not be recovered: {error}") from error
     except asyncio.CancelledError:
-        # The client has gone away.  It is unknown how far the recovery got, so it continues.
+        # The client has gone away.  It is unknown how far the recovery got, so let it continue.
         runner.begin(identity).keep(identity)
         raise
     runner.begin(identity)
