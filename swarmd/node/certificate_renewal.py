@@ -72,7 +72,7 @@ class CertificateRenewal:
         self.has_expired = False
         #: the swarm's epoch (`Identity.begun_at`) when this process last renewed the certificate
         self._renewed_in_epoch: Timestamp = 0
-        #: when it did so, by the wall clock
+        #: the wall-clock time of the last renewal by this process
         self._renewed_at: Timestamp = 0
         #: no scheduled renewal starts before this time on the monotonic clock
         self._quiet_until: Seconds = 0.0
@@ -124,6 +124,8 @@ class CertificateRenewal:
         due_at = renew_at(certificate, self._ports.random.uniform)
         own = self._identity()
         if own.begun_at > self._renewed_in_epoch and is_of_former_life(own, certificate):
+            # The certificate is from before the swarm was recovered or restored, which began a new
+            # epoch.  Renew it at the latest when the epoch is `SETTLED` old.
             return min(due_at, own.begun_at + SETTLED)
         return due_at
 
@@ -158,7 +160,7 @@ class CertificateRenewal:
     async def _find_leader(self) -> str:
         """Ask the managers for the leader's address.
 
-        The agent does not know it, because the managers refuse sessions with an expired
+        The agent does not know that address, because the managers refuse sessions with an expired
         certificate.
         """
         for manager in self._identity().managers:
