@@ -29,7 +29,8 @@ from swarmd.ports import Address, Credentials, Disk, Timestamp
 from swarmd.ports.disk import FOLDERS
 
 NAME = "node.json"
-#: The rest of the state directory stays, because it records whose data this host has.
+#: Advice for a node with damaged files.  The rest of the state directory must stay, because it
+#: records whose data this host has.
 SET_STATE_ASIDE = (
     f"move only {NAME}, raft and agent out of the state directory (/var/lib/swarmd by default)"
 )
@@ -87,7 +88,8 @@ class Identity(msgspec.Struct, frozen=True, kw_only=True):
     #: Whether the host had the advertised address at the last check.  It is False for an address
     #: that only leads to the host, such as a cloud's public address or a router's.
     is_address_own: bool = False
-    #: The node's original address, if it has moved.  It moves back when the host has it again.
+    #: The node's original address if the node has moved to another, and otherwise empty.  The node
+    #: moves back when the host has the original address again.
     home: str = ""
     #: The address for VXLAN, or empty to use the advertised one.
     data_path_address: str = ""
@@ -98,7 +100,7 @@ class Identity(msgspec.Struct, frozen=True, kw_only=True):
     raft_id: str = ""
     #: The key with which the journal and snapshots are encrypted.
     raft_key: bytes = b""
-    #: The previous key, if any, which some of those files may still use.
+    #: The previous `raft_key`, if any, which parts of the journal or snapshots may still use.
     former_raft_key: bytes = b""
     #: Whether `swarm init` has not finished.  The next start then undoes it.
     is_founding: bool = False
@@ -106,7 +108,8 @@ class Identity(msgspec.Struct, frozen=True, kw_only=True):
     availability: Availability = Availability.ACTIVE
     #: The demoted managers, as the leader last reported them.
     demoted: tuple[Demoted, ...] = ()
-    #: The epoch of the swarm that this node takes part in (`Cluster.begun_at`).
+    #: The start time of the swarm's epoch that this node takes part in (`Cluster.begun_at`).  A
+    #: recovery or a restore of the swarm begins a new epoch.
     begun_at: Timestamp = 0
     #: Whether this manager's recovery or restore has not finished.  The next start resumes it.
     is_beginning_anew: bool = False
