@@ -1,4 +1,8 @@
-"""Samples this node's usage, and collects that of all nodes for a manager."""
+"""Measures what this node and its tasks use, and collects all nodes' figures on a manager.
+
+`Sampler` runs on every node, and reads the counters of CPU, memory, disk and traffic.  `Collector`
+asks the samplers of all nodes for their results.
+"""
 
 import asyncio
 import contextlib
@@ -29,6 +33,7 @@ CollectUsage = Callable[[View], Awaitable[Usage]]
 
 T = TypeVar("T")
 
+#: The interval between samples.
 SAMPLE_S: Seconds = 5.0
 #: The longest wait for one node.
 ANSWER_S: Seconds = 2.0
@@ -59,7 +64,7 @@ class Sampler:
         self._disk = DiskSpace()
 
     def on_local(self, containers: Sequence[LocalContainer]) -> None:
-        """Take the full list of task containers on this node."""
+        """Store which of this node's task containers are running, given the list of all."""
         self._running = [container for container in containers if container.pid]
 
     async def run(self) -> None:
@@ -75,7 +80,7 @@ class Sampler:
         connections: Mapping[ServiceID, int] = {}
         vip_connections: Mapping[ServiceID, int] = {}
         packets: Mapping[ServiceID, int] = {}
-        # The mesh reports its own troubles with nftables.
+        # These counters come from nftables.  The routing mesh already reports nftables errors.
         with contextlib.suppress(OSError):
             connections = await self._connections()
             vip_connections = await self._counts.connections()
@@ -164,7 +169,7 @@ class Collector:
     async def current(self, view: View) -> Mapping[NodeID, Current]:
         """Return the latest sample of each node.
 
-        Callers share one collection for half a period.
+        The result is cached for half of `SAMPLE_S`, so that callers share one collection.
         """
         now = asyncio.get_running_loop().time
         async with self._collecting:

@@ -1,6 +1,7 @@
-"""Turns one node's counters into rates, and keeps a day of them for each service.
+"""Turns one node's counters into rates, and keeps a day's time series for each service.
 
-It does no I/O.
+A *sample* is a reading of all counters.  A series has one *point* for each *step* of `STEP_S`
+seconds, and each point sums up the samples of its step.  This module does no I/O.
 """
 
 from array import array
@@ -16,7 +17,7 @@ from swarmd.ports import DiskSpace, Reading, Seconds
 from swarmd.ports.traffic import Tally
 
 #: Series are kept for this many services that no longer use this node.  A full series takes 23 KiB,
-#: and 6 KiB more for each of the 16 counts that it has had.
+#: and 6 KiB more for each of its 16 counts (`_list_totals`) that was ever above zero.
 MOST_IDLE = 100
 
 
@@ -25,7 +26,7 @@ class TaskReading(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
     service_id: ServiceID
     service_name: str
-    #: as in `service ps`, without the ID
+    #: the task's name as in `service ps`, without the ID
     name: str
     reading: Reading
 
@@ -51,7 +52,7 @@ class Sample(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class _Track:
-    """The points of one service, up to the current step."""
+    """The time series of one service.  The last point belongs to the current step."""
 
     def __init__(self) -> None:
         #: The averages of cores, memory, connections and requests.
@@ -95,7 +96,7 @@ class Recorder:
         self._tracks: dict[ServiceID, _Track] = {}
 
     def record(self, sample: Sample) -> None:
-        """Take the next sample."""
+        """Compute the rates since the previous sample, and add them to each service's series."""
         before = self.sample
         self.sample = sample
         if before is None or sample.at <= before.at:
