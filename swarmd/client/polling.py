@@ -1,12 +1,12 @@
-"""The one way in which a command waits: it asks again and again, and outlasts an outage.
+"""Lets a command wait by repeating a request, even through an outage of the daemon or the leader.
 
     for tasks in poll(lambda: client.list("/tasks"), timeout_s=60, advice="See `swarmd ps`"):
         if not tasks:
             return
     raise PreconditionError("the tasks still run")
 
-Only the function that `poll` calls is repeated after an error.  So it must make all the requests of
-a round, and be safe to repeat.  A single read before or after a wait goes through `retry`.
+Only the function that `poll` calls is repeated after an error.  So that function must make all the
+requests of one iteration, and be safe to repeat.  Use `retry` for a single read.
 """
 
 import math
@@ -53,8 +53,8 @@ def retry(
 ) -> _T:
     """Return the result of `ask`, which is repeated during an outage.  A refusal is raised at once.
 
-    `on_outage` gets the first error.  After `max_outage_s`, this raises UnavailableError with the last
-    one and with `advice`, which says what goes on without the command.
+    `on_outage` is called with the first error.  After `max_outage_s`, this raises UnavailableError
+    with the last error and with `advice`, a text that says what goes on without the command.
     """
     deadline = Deadline(max_outage_s)
     while True:
@@ -82,7 +82,8 @@ def poll(
 ) -> Iterator[_T]:
     """Yield the result of `ask` now and after each interval.  Errors are handled as in `retry`.
 
-    It ends with the first result after `timeout_s`, so an outage alone never passes for a timeout.
+    The iteration ends after the first result that arrives later than `timeout_s`.  So an outage
+    raises an error, and is never mistaken for a timeout.
     """
     deadline = Deadline(timeout_s)
     while True:
