@@ -74,7 +74,7 @@ class Ties:
         return ""
 
     def are_apart(self, uses: Sequence[Use]) -> bool:
-        """Whether the services' homes or constraints may not allow one node for all."""
+        """Return whether the services have different homes, or different placement constraints."""
         homes = set[str]()
         constraints = set()
         for use in uses:

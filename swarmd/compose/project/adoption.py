@@ -70,8 +70,8 @@ def list_task_volumes(swarm: Swarm) -> Iterator[TaskVolume]:
 def plan_adoptions(specs: StackSpecs, swarm: Swarm, chosen: Collection[str]) -> list[Adoption]:
     """Return an adoption for each anonymous volume of the `chosen` services.
 
-    `specs` have the new mounts.  If the named volume exists already, its files are kept, because
-    the anonymous volume is then only one that started empty after a rollback.
+    `specs` have the new mounts.  If the named volume exists already, its files are kept.  In that
+    case a rollback has created the anonymous volume, which started empty.
     """
     services = specs.services
     adoptions: dict[tuple[str, str], Adoption] = {}
@@ -82,8 +82,8 @@ def plan_adoptions(specs: StackSpecs, swarm: Swarm, chosen: Collection[str]) -> 
         current_nodes = {
             copy["NodeID"] for copy in swarm.copies(name) if copy["State"] != "old copy"
         }
-        is_elsewhere = is_sticky(spec["Labels"]) and bool(current_nodes - {old.node_id})
-        is_set_aside = is_elsewhere or old.path not in find_kept(specs.stack, spec)
+        has_data_elsewhere = is_sticky(spec["Labels"]) and bool(current_nodes - {old.node_id})
+        is_set_aside = has_data_elsewhere or old.path not in find_kept(specs.stack, spec)
         # With `volumes_from`, several services share a volume.  An adoption that keeps it mounted wins.
         if (key := (old.node_id, old.volume)) not in adoptions or not is_set_aside:
             adoptions[key] = Adoption(old, name, is_set_aside)
@@ -118,8 +118,9 @@ def describe_adoption(stack: str, swarm: Swarm, adoption: Adoption) -> str:
 def describe_empty_volumes(
     specs: StackSpecs, swarm: Swarm, groups: Sequence[Group], filled: Collection[str]
 ) -> Iterator[str]:
-    """Yield a line for each mount of a local volume that has yet to be made, and is not `filled`.
+    """Yield a line for each mount of a local volume that does not exist yet, and will start empty.
 
+    `filled` names the volumes that the deployment fills with existing data, which get no line.
     The brief plan lists a volume that new services share only once, by its first mount.
     """
     services = specs.services
@@ -192,7 +193,8 @@ def describe_former_name(specs: StackSpecs, swarm: Swarm) -> Iterator[str]:
 def _find_removed(swarm: Swarm, name: str) -> set[str]:
     """Return the nodes from which a volume was removed, given that no node has listed it.
 
-    These are the nodes that answered, and that have its current copy according to the records.
+    These are the nodes that answered, although the swarm's records say that they have the volume's
+    current copy.
     """
     stamped = (Condition.STAMPED, Condition.CLAIMED, Condition.MISSING)
     silent = {node["NodeID"] for node in swarm.volumes()["Missing"]}

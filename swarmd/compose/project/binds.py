@@ -46,7 +46,7 @@ _BINDS_LABEL = "io.swarmd.project.binds"
 
 
 class Location(NamedTuple):
-    """Where a path of the project is."""
+    """The node and the path on that node at which a path of the project is bind-mounted."""
 
     host: str
     path: str
@@ -58,11 +58,11 @@ Locations = Mapping[str, Location | None]
 
 
 def read_locations(specs: Iterable[api.ServiceSpec]) -> Locations:
-    """Return the locations that these deployed services remember.
+    """Return the locations of the bind mounts that these deployed services record in their label.
 
     The path on the node and its read-only flag are taken from the mount, and not from the label.
-    Creating the mount required a grant, while anyone who may deploy can edit a label.  If the label
-    were trusted, such a user could choose what an administrator's next `up` mounts.
+    Creating the mount required a permission, while anyone who may deploy can edit a label.  If the
+    label were trusted, such a user could choose what an administrator's next `up` mounts.
     """
     locations: dict[str, Location | None] = {}
     for spec in specs:
@@ -120,8 +120,9 @@ def choose_binds(
 ) -> dict[str, list[Use]]:
     """Return the mounts that stay bind mounts, by their paths' names.  Raises ComposeError.
 
-    A take-over leaves each writable path outside the project in place, because other programs may
-    use it too.
+    `remembered` names the paths that the deployed services have as bind mounts, and `taken_over`
+    those that Compose's containers can write to.  A take-over leaves each writable path outside the
+    project in place, because other programs may use it too.
     """
     paths = find_all_uses(loaded)
     bound_paths = read_bound_paths(loaded)

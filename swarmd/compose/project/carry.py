@@ -108,7 +108,8 @@ class _Carrier:
         target = use.mount.get("target", "")
         if deploy.get("replicas", 1) > 1 or deploy.get("mode", "replicated") != "replicated":
             why = f"each new task gets an empty volume at {target}: name it to keep its data"
-            if deploy.get("labels", {}).get(COMPOSE) != "yes":  # else see `image_volumes`
+            # The module `image_volumes` deals with the services that have this label.
+            if deploy.get("labels", {}).get(COMPOSE) != "yes":
                 self._notes.append(use.at.remark(Severity.DIFFERENT, why))
         elif not use.mount.get("read_only"):
             volume = name_anonymous_volume(use.name, target)
@@ -215,11 +216,12 @@ class _Carrier:
             if nearest_target == target:
                 source = posixpath.join(path, file.name).rstrip("/")
                 self._add_payload(use.service, source, file, file_target)
+        # A file has an empty name only if it is mounted by itself.
         is_folder = not files or files[0].name
         mode = self._choose_mode(path, use) if is_folder else None
         cast("dict[str, object]", use.mount).clear()
         if is_folder:
-            # It hides what the image has there, and takes no writes.
+            # The read-only tmpfs hides the image's files at the target, as a bind mount would.
             use.mount.update({"type": "tmpfs", "target": target, "read_only": True})
         if mode is not None:
             use.mount["tmpfs"] = {"mode": mode}
@@ -232,13 +234,13 @@ class _Carrier:
             {"file": path} if file.data else {"file": path, "template_driver": "golang"}
         )
         self._loaded.model[SECTIONS[kind]][name] = entry
-        use: model.Reference = {"source": name, "target": target}
+        reference: model.Reference = {"source": name, "target": target}
         if kind == "secret":
-            use |= {"uid": str(file.uid), "gid": str(file.gid), "mode": file.mode & 0o550}
+            reference |= {"uid": str(file.uid), "gid": str(file.gid), "mode": file.mode & 0o550}
         else:
             is_executable = file.mode & 0o100
-            use["mode"] = 0o555 if is_executable else 0o444
-        service.setdefault(SECTIONS[kind], []).append(use)
+            reference["mode"] = 0o555 if is_executable else 0o444
+        service.setdefault(SECTIONS[kind], []).append(reference)
 
 
 def _list_targets(service: model.Service) -> set[str]:

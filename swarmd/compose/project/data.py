@@ -4,6 +4,10 @@ The services that share a local volume or a directory of the node form a *group*
 the same label `swarmd.shared-home`, so they run on one node, the group's *home*.  The leader
 chooses that node (see `model.storage.home_choice`).  This module asks the leader for its choice,
 and explains to the user why no node fits if the leader refuses.
+
+A *copy* is the volume of a given name on one node.  An *old copy* is one that was left behind when
+the data went to another node.  A *pin* is a placement constraint that names a node, and a *slot* is
+one replica of a service.  A node is *silent* if it did not answer the request to list its volumes.
 """
 
 import posixpath
@@ -86,9 +90,9 @@ class Swarm:
     fetch_places: Callable[[], Places | None] = lambda: None
     #: `POST /swarmd/stacks/{id}/homes`; None if a manager is too old for that
     ask_leader: Callable[[HomeQuery], HomeAnswer | None] = lambda _query: None
-    #: see `assume`
+    #: the changes that the plan treats as already made, such as a take-over's new volumes
     assumptions: tuple[Assumption, ...] = ()
-    #: `services` by the names of their volumes
+    #: for each volume's name, the specs in `services` that mount the volume
     _users: dict[str, list[api.ServiceSpec]] = field(init=False, repr=False, compare=False)
 
     def __post_init__(self) -> None:
@@ -112,7 +116,7 @@ class Swarm:
     def choose_homes(
         self, stack: str, wanted: Sequence[DataGroup], services: Collection[str]
     ) -> HomeAnswer:
-        """Ask where these groups belong.  `services` are all that the project's files have."""
+        """Ask the leader for each group's node.  `services` names all services of the project."""
         query = HomeQuery(
             groups=tuple(wanted),
             services=tuple(services),
@@ -136,7 +140,7 @@ class Swarm:
         return Advice(reason) if reason else None
 
     def classify_doubt(self, node_ids: Collection[str]) -> ErrorCode:
-        """Return the error code for `advise_on_doubt`.  It is temporary if a node did not answer."""
+        """Return the error code for `advise_on_doubt`: UNAVAILABLE if a node did not answer."""
         is_silent = self.advise_on_silence("it", node_ids)
         return ErrorCode.UNAVAILABLE if is_silent else ErrorCode.NOT_PERMITTED
 
@@ -176,7 +180,8 @@ class Swarm:
     def is_ignored(self, node_id: str) -> bool:
         """Whether the user has said that this node has none of the project's data.
 
-        A name that several nodes have means the only one of them that gave no list.
+        If several nodes have the given hostname, it applies only if exactly one of them is silent,
+        and then only to that node.
         """
         if node_id in self.ignored_nodes:
             return True
@@ -234,15 +239,15 @@ class Swarm:
     def advise_labelling(
         self, node_id: str, flags: Sequence[str], purpose: str, loss: str
     ) -> NextStep:
-        """Return the step that chooses a copy by a node's labels.
+        """Return the step that chooses a volume's copy by changing a node's labels.
 
-        It serves where `volume return` cannot, because no deployed slot has that data.
+        This is for data that no deployed service mounts, for which `volume return` does not work.
         """
         args = ("swarmd", "node", "update", *flags, self.name_argument(node_id))
         return NextStep(purpose, args, loss, loses_data=True, needs_administrator=True)
 
     def find_named(self, hostname: str) -> list[str]:
-        """Return the nodes that a constraint on this hostname can mean: the living ones, if any."""
+        """Return the ids of the nodes with this hostname.  Down nodes count only if all are down."""
         hostnames = self._map_hostnames()
         named = [key for key, name in hostnames.items() if name.lower() == hostname.lower()]
         if len(named) <= 1:
@@ -254,7 +259,7 @@ class Swarm:
 
 
 class Group(NamedTuple):
-    """Services that run on one node.  All names are full."""
+    """Services that run on one node.  The names of services and volumes have the stack's prefix."""
 
     #: the service after which the shared home is named
     owner: str
@@ -267,7 +272,7 @@ class Group(NamedTuple):
     pins: Sequence[str] = ()
 
 
-class _Store(NamedTuple):
+class _DataMount(NamedTuple):
     """A local volume or a path of the node, as one service mounts it."""
 
     service: str
@@ -287,17 +292,17 @@ def groups(specs: StackSpecs, swarm: Swarm, chosen: Collection[str]) -> list[Gro
     """
     services = specs.services
     mounted = [
-        store for name, spec in services.items() for store in _list_stores(name, spec, swarm)
+        store for name, spec in services.items() for store in _list_data_mounts(name, spec, swarm)
     ]
-    stores, links = _link_stores(mounted)
+    stores, links = _link_data_mounts(mounted)
     links += [(name, other) for name, spec in services.items() for other in list_partners(spec)]
-    owners = {store.service for store in stores}
+    services_with_data = {store.service for store in stores}
     if swarm.protection:
         linked_with_data = [
-            names for names in find_connected(links) if not owners.isdisjoint(names)
+            names for names in find_connected(links) if not services_with_data.isdisjoint(names)
         ]
         links += link_protected(services, linked_with_data, swarm.protection, swarm.may_join)
-    stores_by_group: dict[frozenset[str], list[_Store]] = {
+    stores_by_group: dict[frozenset[str], list[_DataMount]] = {
         names: [] for names in find_connected(links)
     }
     group_by_service = {name: members for members in stores_by_group for name in members}
@@ -307,7 +312,7 @@ def groups(specs: StackSpecs, swarm: Swarm, chosen: Collection[str]) -> list[Gro
     for members, group_stores in stores_by_group.items():
         is_global = all("Global" in services[name]["Mode"] for name in members)
         if group_stores and not is_global and not members.isdisjoint(chosen):
-            placings.append(_Placing(specs, swarm, sorted(members), group_stores, chosen))
+            placings.append(_GroupPlacement(specs, swarm, sorted(members), group_stores, chosen))
     if not placings:
         return []
     answer = swarm.choose_homes(specs.stack, [item.describe() for item in placings], services)
@@ -364,13 +369,13 @@ def has_replicas(spec: api.ServiceSpec) -> bool:
 
 
 def _list_volumes(spec: api.ServiceSpec) -> list[Volume]:
-    """Return a spec's volumes.  Where each replica has its own, the first one's stands for all."""
+    """Return a spec's volumes.  A per-replica volume gets the name of the first replica's."""
     return [
         volume._replace(name=volume.name.removesuffix(REPLICA_SUFFIX)) for volume in volumes(spec)
     ]
 
 
-def _list_stores(name: str, spec: api.ServiceSpec, swarm: Swarm) -> Iterator[_Store]:
+def _list_data_mounts(name: str, spec: api.ServiceSpec, swarm: Swarm) -> Iterator[_DataMount]:
     """Yield a service's local volumes and node paths, unless its own labels say where it runs."""
     labels = spec["Labels"]
     mounts = spec["TaskTemplate"]["ContainerSpec"].get("Mounts", ())
@@ -378,7 +383,7 @@ def _list_stores(name: str, spec: api.ServiceSpec, swarm: Swarm) -> Iterator[_St
         return
     for mount in mounts:
         if (path := _get_data_path(mount)) and "{{" not in path:
-            yield _Store(name, path, not mount.get("ReadOnly"), path)
+            yield _DataMount(name, path, not mount.get("ReadOnly"), path)
     has_own_homes = has_replicas(spec) or any("{{" in volume.name for volume in _list_volumes(spec))
     named = (mount for mount in mounts if mount["Type"] == "volume")
     for mount, volume in zip(named, _list_volumes(spec), strict=True):
@@ -394,15 +399,20 @@ def _list_stores(name: str, spec: api.ServiceSpec, swarm: Swarm) -> Iterator[_St
         path = volume.device if volume.is_local else ""
         has_data = volume.is_writable or is_external
         has_data |= is_folder_volume(volume.name) and not is_store(volume.name)
-        yield _Store(
+        yield _DataMount(
             name, volume.name, has_data, path, is_external, is_in_memory=not volume.is_local
         )
 
 
-def _link_stores(mounted: Sequence[_Store]) -> tuple[list[_Store], list[tuple[str, str]]]:
-    """Return the stores that overlap a store with data, and the pairs of services that this links."""
-    stores_at: dict[str, list[_Store]] = {}
-    stores_below: dict[str, list[_Store]] = {}
+def _link_data_mounts(
+    mounted: Sequence[_DataMount],
+) -> tuple[list[_DataMount], list[tuple[str, str]]]:
+    """Return the mounts that overlap a mount with data, and the pairs of services that share data.
+
+    Two mounts overlap if they have the same volume or path, or if one path lies inside the other.
+    """
+    stores_at: dict[str, list[_DataMount]] = {}
+    stores_below: dict[str, list[_DataMount]] = {}
     for store in mounted:
         if store.has_data:
             stores_at.setdefault(store.path.rstrip("/") or store.name, []).append(store)
@@ -412,7 +422,7 @@ def _link_stores(mounted: Sequence[_Store]) -> tuple[list[_Store], list[tuple[st
     links = []
     for store in mounted:
         key = store.path.rstrip("/") or store.name
-        # All stores at one place are linked to the first one there, so one link to it is enough.
+        # All mounts of one volume or path are linked to the first of them, so one link is enough.
         overlapping = [
             stores_at[place][0]
             for place in (key, *list_ancestors(store.path))
@@ -426,7 +436,10 @@ def _link_stores(mounted: Sequence[_Store]) -> tuple[list[_Store], list[tuple[st
 
 
 def list_partners(spec: api.ServiceSpec, kinds: Collection[str] = PARTNER_LABELS) -> list[str]:
-    """Return the services that a spec's container labels of these `kinds` name as its partners."""
+    """Return the services whose namespaces or volumes the spec's tasks share.
+
+    `kinds` are the container labels from which the names of those services are read.
+    """
     labels = spec["TaskTemplate"]["ContainerSpec"].get("Labels", {})
     entries = ",".join(labels.get(label, "") for label in kinds).split(",")
     return [entry.partition(":")[0] for entry in entries if entry]
@@ -445,7 +458,7 @@ def find_connected(links: Sequence[tuple[str, str]]) -> list[frozenset[str]]:
     return sorted(map(frozenset, distinct.values()), key=min)
 
 
-class _Placing:
+class _GroupPlacement:
     """Names the owner of one group, and turns the choice of its home into a `Group` or an error."""
 
     def __init__(
@@ -453,7 +466,7 @@ class _Placing:
         specs: StackSpecs,
         swarm: Swarm,
         members: Sequence[str],
-        stores: Sequence[_Store],
+        stores: Sequence[_DataMount],
         chosen: Collection[str],
     ) -> None:
         self._specs = specs
@@ -650,12 +663,12 @@ class _Placing:
         return Advice(cause, (start, *steps))
 
     def _describe_missing_external(self, volume: str) -> str:
-        """Name all missing external volumes of the project, so that one more attempt is enough."""
+        """Name all missing external volumes of the project, so the user can create them at once."""
         swarm = self._swarm
         missing = {
             store.name
             for name, spec in self._specs.services.items()
-            for store in _list_stores(name, spec, swarm)
+            for store in _list_data_mounts(name, spec, swarm)
             if store.is_external and not swarm.copies(store.name)
         }
         others = ", ".join(sorted(missing - {volume}))
@@ -718,7 +731,7 @@ class _Placing:
 
 
 def _read_advice(missing: Mapping[str, object]) -> Advice:
-    """Return how to restore the data of a node that gave no list.  Before 0.6, that is a text."""
+    """Return how to restore a silent node's data.  Managers before 0.6 send only a plain text."""
     return decode_advice(missing) or Advice(str(missing.get("Advice", "")))
 
 

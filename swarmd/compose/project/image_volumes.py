@@ -55,7 +55,8 @@ def plan_names(
 ) -> Naming:
     """Decide which unnamed volumes get a name.  Raises ComposeError.
 
-    `declared` has the `VOLUME` paths of each service's image.
+    `declared` has the `VOLUME` paths of each service's image.  `completed` names the services that
+    have run to their end.  They get no new mount, because that would run them again.
     """
     services = specs.services
     paths_to_name = {}
@@ -100,7 +101,10 @@ def list_lost_paths(
 
 
 def add_mounts(specs: StackSpecs, kept: Paths) -> StackSpecs:
-    """Return the specs with a named volume at each `kept` path.  Replicated services become sticky."""
+    """Return the specs with a named volume at each `kept` path.
+
+    Replicated services become sticky, which keeps each replica on the node that has its volumes.
+    """
     services = dict(specs.services)
     for name in services.keys() & kept.keys():
         spec = services[name]
@@ -122,7 +126,10 @@ def add_mounts(specs: StackSpecs, kept: Paths) -> StackSpecs:
 
 
 def label_adopted(specs: StackSpecs, adopted: Paths) -> StackSpecs:
-    """Record the adopted paths in a label of each spec, by which the leader refuses a rollback."""
+    """Record in a label of each spec the paths whose anonymous volumes move into named ones.
+
+    The leader reads the label to decide whether it must refuse a rollback.
+    """
     services = dict(specs.services)
     for name, spec in services.items():
         if paths := ":".join(sorted(adopted.get(name, ()))):
@@ -148,14 +155,14 @@ def _find_unnamed(name: str, services: Mapping[str, api.ServiceSpec], declared: 
     files = container.get("Configs", []) + container.get("Secrets", [])
     covered = {file.get("File", {}).get("Name") for file in files}
     covered.update(map(_get_path, _get_mounts(spec)))
-    for lender in _list_lenders(name, services):
+    for lender in _list_volumes_from_sources(name, services):
         covered.update(declared.get(lender, ()), map(_get_path, _get_mounts(services[lender])))
     anonymous = (volume for volume in volumes(spec) if volume.is_writable and not volume.name)
     anonymous_paths = {posixpath.normpath(volume.target) for volume in anonymous}
     return anonymous_paths | (set(declared.get(name, ())) - covered)
 
 
-def _list_lenders(name: str, services: Mapping[str, api.ServiceSpec]) -> Iterator[str]:
+def _list_volumes_from_sources(name: str, services: Mapping[str, api.ServiceSpec]) -> Iterator[str]:
     """Yield the services whose volumes a service gets by `volumes_from`, directly or not."""
     reached = [name]
     for borrower in reached:
@@ -169,6 +176,7 @@ def _explain_obstacle(name: str, services: Mapping[str, api.ServiceSpec]) -> str
     """Return why a service's task cannot hand a volume to its successor, or "" if it can."""
     if obstacle := _explain_own_obstacle(services[name]):
         return f"it {obstacle}"
+    # Partners are services that share namespaces or volumes.  Find all that are linked to this one.
     pairs = [
         {key, other}
         for key, partner_spec in services.items()

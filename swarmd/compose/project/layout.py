@@ -52,7 +52,7 @@ from swarmd.model.storage.writers import is_within
 
 
 class InVolume(NamedTuple):
-    """Where the services find a path that is kept or shared."""
+    """The volume that holds a path of the project, and the path's place in that volume."""
 
     folder: Folder
     #: The path in the volume.  It is empty for the whole volume.
@@ -83,7 +83,8 @@ def decide_layout(
 ) -> Layout:
     """Decide on the whole project.  Raises ComposeError.
 
-    `has_volume` takes a volume's full name, and may raise if a silent node could have it.
+    `has_volume` takes a volume's full name, and may raise if a node that does not answer could
+    have the volume.
     """
     return _Decider(loaded, PathFacts(loaded, stack, swarm, disk, has_volume)).decide()
 
@@ -130,7 +131,7 @@ class _Decider:
         return self._layout
 
     def _note_links(self, paths: Sequence[Tree]) -> None:
-        """Note the paths that are nested only through a symbolic link, if either is written."""
+        """Add a note on paths that are nested only through a symbolic link, if one is written."""
         resolved = {tree: self._facts.resolve(tree) for tree in paths}
         folders: dict[str, list[Tree]] = {}
         for tree, path in resolved.items():
@@ -157,7 +158,7 @@ class _Decider:
             self._layout.notes.append(note)
 
     def _miss_each_others_writes(self, tree: Tree, outer: Tree) -> bool:
-        """Return whether two paths of different trees miss each other's writes."""
+        """Return whether what is written at one of these paths would not appear at the other."""
         if is_within(tree.path, outer.path):
             return False
         layout = self._layout
@@ -186,11 +187,11 @@ class _Decider:
         if may_be_data or not facts.has_content(tree):
             return holder
         # The path is meant as a copy, unless a service of a disabled profile writes there.
-        if not holder.uses and self._find_profile(tree, holder):
+        if not holder.uses and self._find_disabled_writer_profile(tree, holder):
             return holder
         return None
 
-    def _find_profile(self, tree: Tree, holder: Tree) -> str:
+    def _find_disabled_writer_profile(self, tree: Tree, holder: Tree) -> str:
         """Return a disabled profile that writes to this path in the volume of `holder`, or "".
 
         The profile's service may mount the path itself, a path in it, or a folder around it.
@@ -241,7 +242,11 @@ class _Decider:
         return is_upload and not tree.find_explicit() and facts.can_upload(tree)
 
     def _is_costly(self, members: Sequence[Tree]) -> bool:
-        """Whether one volume for these paths is impossible, or would take services off their nodes."""
+        """Return whether sharing one volume among these paths is impossible or restricts placement.
+
+        It restricts placement if one of their services is meant to run on several nodes, or if
+        their services may belong on different nodes.
+        """
         uses = [use for tree in members for use in tree.uses]
         root, *parts = members
         if any(
@@ -257,8 +262,8 @@ class _Decider:
             return True
         if not (facts.is_inside(tree) and facts.can_upload(tree)):
             return facts.needs_volume(tree)
-        if explicit := tree.find_explicit():
-            return self._honours_rw(tree, explicit)
+        if rw_mount := tree.find_explicit():
+            return self._honours_rw(tree, rw_mount)
         if facts.is_private(tree) or facts.explain_no_volume(tree) or facts.explain_no_volume(root):
             return False
         if facts.has_database(tree):
@@ -291,7 +296,10 @@ class _Decider:
         return True
 
     def _share(self, root: Tree, holders: set[str]) -> list[Tree]:
-        """Make `root` a volume with its inner paths as parts, and return the paths that stay apart."""
+        """Make `root` a volume with its inner paths as parts.
+
+        Return the inner trees that cannot be parts, and may get volumes of their own.
+        """
         facts = self._facts
         parts = []
         apart: list[Tree] = []
@@ -331,7 +339,7 @@ class _Decider:
         return apart
 
     def _may_be_upload(self, root: Tree, holders: set[str]) -> bool:
-        """Return whether `:ro` on the mounts of `root` alone would have the whole tree sent.
+        """Return whether `:ro` on the mounts of `root` alone would make the whole tree uploads.
 
         It is false for a mount with `:rw`, whose author has said that the service writes there.
         """
@@ -344,6 +352,7 @@ class _Decider:
         return all(map(facts.can_upload_read_only, root.walk()))
 
     def _check_still_tied(self, tree: Tree) -> None:
+        """Refuse a deployed part whose services can no longer be kept on the volume's node."""
         if obstacle := self._facts.ties.explain_mobility(tree.uses):
             raise _conflicts.refuse_part(self._loaded, tree, obstacle)
 
@@ -370,7 +379,7 @@ class _Decider:
         return is_outside and tree.is_written and len(services) == 1
 
     def _shares_file(self, tree: Tree, root: Tree) -> bool:
-        """Whether a single file becomes a part.  If not, it is sent, and a note says why."""
+        """Whether a single file becomes a part.  If not, it stays a copy, and a note says why."""
         facts = self._facts
         obstacle = self._explain_obstacle(tree, root)
         needs_sharing = not (tree.is_payload or facts.can_upload(tree))
@@ -407,8 +416,8 @@ class _Decider:
 
         If not, the missing file is refused later.
         """
-        is_expected = self._facts.has_folder_volume(root) or self._awaits_writer(tree)
-        return tree.path != root.path and is_expected
+        is_file_expected = self._facts.has_folder_volume(root) or self._awaits_writer(tree)
+        return tree.path != root.path and is_file_expected
 
     def _awaits_writer(self, tree: Tree) -> bool:
         """Return whether all of the path's services depend on a writer of an outer folder."""
@@ -455,7 +464,7 @@ class _Decider:
         return Part(subpath, is_generated=is_file and self._facts.is_missing(tree))
 
     def _is_ambiguous(self, tree: Tree, root: Tree) -> bool:
-        """Whether a part of a new volume is as likely a generated file as a folder."""
+        """Whether a missing part of a new volume could be either a folder or a generated file."""
         if tree.is_payload or tree.is_written or has_extension(tree.path):
             return False
         return self._may_be_generated(tree) and not self._facts.has_folder_volume(root)
@@ -464,6 +473,7 @@ class _Decider:
         return not tree.inner and self._facts.is_missing(tree) and self._awaits_writer(tree)
 
     def _send(self, tree: Tree) -> None:
+        """Record in the layout that a path is uploaded, together with its files."""
         self._facts.check_present(tree, "")
         self._layout.uploads[tree.path] = self._facts.read_upload(tree)
         if self._loaded.left_out_writes and not tree.outer:
@@ -476,7 +486,7 @@ class _Decider:
         holder = next(filter(facts.has_folder_volume, outer_trees), None)
         if facts.has_own_volume(tree):
             holder = tree
-        if holder and (profile := self._find_profile(tree, holder)):
+        if holder and (profile := self._find_disabled_writer_profile(tree, holder)):
             obstacle = (
                 facts.explain_no_volume(tree) if holder is tree else facts.explain_no_part(tree)
             )

@@ -33,7 +33,8 @@ BIND_KEY = "x-swarmd-bind"
 _NAME_CHARS = 64
 #: The remedy for a path that cannot take writes.
 FOR_DATA = "If the service keeps data there, mount a named volume"
-#: The end of the plan's line on an empty upload.  For a followed branch, that line is a warning.
+#: The end of the plan's line on an empty upload.  That line is a warning if the swarm deploys the
+#: project by itself from a Git branch.
 EMPTY_MOUNT = "has no files, and is mounted as an empty directory"
 
 
@@ -245,7 +246,7 @@ def show_path(loaded: Loaded, path: str) -> str:
 
 
 def name_path(loaded: Loaded, uses: Sequence[Use]) -> str:
-    """Return the name of a mounted path that is the same on every client.
+    """Return a name for a mounted path, such as `./data`, that is the same on every client.
 
     A path outside the project that is written with `~` keeps that form.  Any other path is relative
     to the project's folder.

@@ -89,7 +89,7 @@ class PathFacts:
         for written in loaded.left_out_writes:
             for path in (written, *list_ancestors(written)):
                 self._left_out_writes.setdefault(path, []).append(written)
-        self._look = functools.cache(self._try_look)
+        self._look = functools.cache(self._look_or_error)
         self._list_data_mounts = functools.cache(self._find_data_mounts)
         #: Returns whether a path is a single file, on the client or else in the swarm.
         self.is_file = functools.cache(self._is_single_file)
@@ -101,15 +101,15 @@ class PathFacts:
         return is_within(tree.path, posixpath.normpath(self._loaded.folder))
 
     def is_private(self, tree: Tree) -> bool:
-        """See `Disk.is_private`."""
+        """Return whether the path is a file with variables that must be kept in a secret."""
         return self._disk.is_private(tree.path)
 
     def leads_out(self, root: Tree, tree: Tree) -> bool:
-        """See `Disk.leads_out`."""
+        """Return whether a symbolic link in the path of `tree` leads out of the folder `root`."""
         return tree.path != root.path and self._disk.leads_out(root.path, tree.path)
 
     def resolve(self, tree: Tree) -> str:
-        """See `Disk.resolve`."""
+        """Return the path with its symbolic links resolved."""
         return self._disk.resolve(tree.path)
 
     def find_writing_profile(self, tree: Tree) -> str:
@@ -130,7 +130,7 @@ class PathFacts:
         may_be_file = tree.is_written and not self._has_volume(volume)
         return may_be_file and self._swarm.has_volume(volume + FILE_SUFFIX)
 
-    def _try_look(self, path: str) -> Sequence[LocalFile] | InvalidArgumentError | None:
+    def _look_or_error(self, path: str) -> Sequence[LocalFile] | InvalidArgumentError | None:
         try:
             return self._disk.look(path)
         except InvalidArgumentError as error:
@@ -153,7 +153,7 @@ class PathFacts:
         if tree.is_payload:
             return self._disk.is_file(tree.path)
         if isinstance(self._look(tree.path), InvalidArgumentError):
-            return True
+            return True  # something is there, although it cannot be read for an upload
         return any(posixpath.basename(file.name) not in PLACEHOLDERS for file in self._read(tree))
 
     def can_upload(self, tree: Tree) -> bool:
@@ -239,7 +239,9 @@ class PathFacts:
 
     def is_deployed_part(self, tree: Tree, root: Tree) -> bool:
         """Whether a deployed service mounts the path as a subpath of the volume of `root`."""
-        if tree.is_payload:  # a mount of the same file may be a part while this is a copy
+        # A secret or config may be a copy although a service mounts the same file as a part.  So
+        # only the mounts at the secret's or config's own targets count.
+        if tree.is_payload:
             mounts = filter(None, map(self._deployed.find_mount, tree.uses))
             return any(mount.get("Source") == self._name_own_volume(root) for mount in mounts)
         subpath = posixpath.relpath(tree.path, root.path)
@@ -277,6 +279,7 @@ class PathFacts:
         """Return whether a path cannot be uploaded, and so becomes a volume or is one already."""
         if not self.is_inside(tree) or (self.has_content(tree) and self.can_upload(tree)):
             return False
+        # The store is a second volume beside the path's, which holds the files sent by clients.
         if any(self._swarm.users(self._name_own_volume(tree) + STORE_SUFFIX)):
             return True
         return self.has_content(tree) and not (
@@ -339,7 +342,7 @@ class PathFacts:
     def _advise_on_data(self, tree: Tree) -> str:
         """Return the sentences that follow the refusal of a path whose files cannot be read."""
         if not self.is_inside(tree):
-            # Other programs may use it, so nobody is told to move it away.
+            # Other programs may use a path outside the project, so do not advise moving it away.
             if tree.is_written:
                 return f". {_ON_A_NODE}. {FOR_DATA} to start empty"
             return f". {_ON_A_NODE}"

@@ -70,11 +70,8 @@ def _has_unchecked_port(spec: api.ServiceSpec) -> bool:
     Its image may still have a health check, but only a node knows that.
     """
     test = spec["TaskTemplate"]["ContainerSpec"].get("Healthcheck", {}).get("Test") or ["NONE"]
-    if (
-        test[0] != "NONE"
-        or READY in _get_container_labels(spec)
-        or spec["Labels"].get(ONE_SHOT) == "yes"
-    ):
+    has_check = test[0] != "NONE" or READY in _get_container_labels(spec)
+    if has_check or spec["Labels"].get(ONE_SHOT) == "yes":
         return False
     ports = spec.get("EndpointSpec", {}).get("Ports", ())
     return ROUTE in spec["Labels"] or any(port.get("Protocol", "tcp") == "tcp" for port in ports)

@@ -2,6 +2,9 @@
 
 For each such bridge, there is an overlay network that extends it to the other nodes.  The project's
 services join that overlay, as if the files named it as an external network.
+
+An `Origin` is the project as Docker Compose runs it on one node.  There is one only during a
+*take-over*, which moves the project from Compose into the swarm.
 """
 
 import copy
@@ -51,7 +54,7 @@ class SharedNetworks:
         external = {name: at for name, at in specs.external_networks.items() if name not in new}
         return replace(specs, external_networks=external)
 
-    def _list_tied(self) -> Iterator[tuple[str, HostBridge]]:
+    def _list_services_tied_to_bridges(self) -> Iterator[tuple[str, HostBridge]]:
         """Yield the services that must stay on a bridge's node, each with that bridge.
 
         These are the proxies that discover containers through the engine's socket, and the
@@ -71,7 +74,7 @@ class SharedNetworks:
         deploys = [service.get("deploy", {}) for service in self.loaded.model["services"].values()]
         if self.swarm.services or any(deploy.get("placement") for deploy in deploys):
             return None
-        return next((bridge.node_id for _, bridge in self._list_tied()), None)
+        return next((bridge.node_id for _, bridge in self._list_services_tied_to_bridges()), None)
 
     def describe(self) -> Iterator[str]:
         """Yield the plan as lines for the user."""
@@ -89,8 +92,8 @@ class SharedNetworks:
             )
 
     def list_warnings(self, specs: StackSpecs) -> Iterator[str]:
-        """Yield a warning for each service that may be parted from its proxy, or its upstreams."""
-        for name, bridge in self._list_tied():
+        """Yield a warning for each service that may move away from its proxy or its upstreams."""
+        for name, bridge in self._list_services_tied_to_bridges():
             spec = specs.services.get(name_in(self.stack, name))
             if spec is None or "Global" in spec["Mode"] or len(self.swarm.nodes) == 1:
                 continue
@@ -122,6 +125,7 @@ def plan_shared_networks(
         overlays = [network for network in networks if _extends_bridge(network, name)]
         if origin and name in origin.installation.bridges:
             bridge = HostBridge(origin.node_id, name)
+            # An external bridge needs an overlay, unless a plain swarm network has its name.
             is_needed = declared.get("external") and all(map(_read_bridge, overlays))
             overlays = [network for network in overlays if _read_bridge(network) == bridge]
             if not overlays and (is_needed or origin.installation.networks.get(name)):

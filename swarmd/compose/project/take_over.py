@@ -2,7 +2,9 @@
 
 Moving such a project and its data into the swarm is called a *take-over*.  A mount of one of
 Compose's containers is matched with the mount that the project's files give the same service at the
-same target.
+same target.  A *rival* is a node on which the swarm already has a copy of such a mount's data, so
+that the user has to choose between that copy and Compose's.  A *slot* is one replica of a
+service, and its *home* is the node that has its data.
 """
 
 import posixpath
@@ -64,9 +66,8 @@ class Use(NamedTuple):
     @property
     def has_data(self) -> bool:
         """Whether the container may have written something there."""
-        is_unreadable_volume = self.mount.content == "other" and not self.mount.source.startswith(
-            "/"
-        )
+        is_volume = not self.mount.source.startswith("/")
+        is_unreadable_volume = is_volume and self.mount.content == "other"
         return self.mount.is_writable and (
             is_unreadable_volume or self.mount.content in ("files", "file")
         )
@@ -195,7 +196,7 @@ class Origin:
         )
 
     def has_rivals(self, loaded: Loaded, swarm: Swarm) -> bool:
-        """Return whether the swarm has a copy of its own of any mount, so that a side is chosen."""
+        """Return whether the swarm already has its own copy of the data of any of the mounts."""
         roots = find_roots(loaded)
         return any(
             self.find_rivals(use, self.name_volume(loaded, use, roots), swarm)
@@ -203,7 +204,7 @@ class Origin:
         )
 
     def advise_choosing_swarm(self, swarm: Swarm, left_behind: Sequence[str] = ()) -> NextStep:
-        """Return the step that gives up what Compose has written, in the place of a take-over."""
+        """Return the step that skips the take-over, and so gives up what Compose has written."""
         stop = advise_stopping_compose(self.stack, self.host)
         loss = "what Compose has written stays behind"
         if left_behind:
@@ -214,7 +215,7 @@ class Origin:
         )
 
     def check_containers(self, loaded: Loaded) -> None:
-        """Refuse containers that would stop, or lose their data, without a successor."""
+        """Refuse the take-over if a container would stop or lose data, and no task replaces it."""
         services = loaded.model["services"]
         taken_over_sources = {use.mount.source for use in self.list_uses(services)}
         for container in self.installation.containers:
@@ -245,10 +246,8 @@ class Origin:
         """Refuse a read-only path that has content on the host, and none on the client."""
         for use in self.list_uses(loaded.model["services"]):
             file_mount = _find_mount_in_files(loaded, use)
-            is_upload = _is_of_project(loaded, file_mount) and use.mount.content in (
-                "files",
-                "file",
-            )
+            has_files_on_host = use.mount.content in ("files", "file")
+            is_upload = _is_of_project(loaded, file_mount) and has_files_on_host
             is_copied = use.mount.is_writable or any(
                 other.has_data and is_within(use.mount.source, other.mount.source)
                 for other in self.list_uses(loaded.model["services"])
@@ -279,6 +278,7 @@ class Origin:
         return replace(assumed, volumes=lambda: listed)
 
     def _list_foreign_writers(self, swarm: Swarm) -> list[api.Writer]:
+        """Return the node's containers with writable mounts, except those of this project."""
         project_containers = {container.name for container in self.installation.containers}
         writers = swarm.volumes().get("Writers", {}).get(self.node_id, ())
         return [writer for writer in writers if writer["Name"] not in project_containers]
@@ -415,7 +415,8 @@ class Origin:
         """Return Compose's networks that have to go, because the stack needs their names."""
         names = sorted(self.installation.networks.keys() & needed)
         for name in names:
-            for member in self.installation.networks[name]:
+            if members := self.installation.networks[name]:
+                member = members[0]
                 raise self.refuse(
                     f"network {name} is replaced, and {member} would lose it: if it can do without, "
                     f"run `docker network disconnect {name} {member}` there"
@@ -435,6 +436,7 @@ def _is_of_project(loaded: Loaded, mount: model.Mount) -> bool:
 
 
 def _make_copy(use: Use, new_mount: api.Mount) -> Copy | None:
+    """Return the request to copy a container's mount into the volume of `new_mount`, or None."""
     options = new_mount.get("VolumeOptions", {})
     is_file = use.mount.content == "file"
     name = expand_slot(new_mount.get("Source", ""), use.slot)

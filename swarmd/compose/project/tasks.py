@@ -76,7 +76,8 @@ def add_compose_labels(loaded: Loaded) -> Loaded:
     for service in loaded.model["services"].values():
         deploy = service.setdefault("deploy", {})
         labels = deploy["labels"] = {COMPOSE: "yes", **deploy.get("labels", {})}
-        # A file with a failure action was written for a swarm, and relies on its check's timing.
+        # A file with a failure action was written for a swarm, and relies on the timing of its
+        # health check, so it gets no default deadlines.
         if labels[COMPOSE] == "yes" and "failure_action" not in deploy.get("update_config", {}):
             if START_DEADLINE not in labels:  # the file's own deadline holds for updates too
                 labels.setdefault(HEALTH_WAIT, _DEFAULT_HEALTH_WAIT)
@@ -144,7 +145,7 @@ def choose_proxy_node(loaded: Loaded, stack: str, swarm: Swarm, origin: str | No
     """Return the node for a new project whose proxy finds its containers by the engine's socket.
 
     `origin` is the node from which the project is taken over, or that of its bind mounts.  Return
-    None if the project has no such proxy, or if its files or its data have a say in the placement.
+    None if the project has no such proxy, or if its files or its data restrict the placement.
     """
     services = loaded.model["services"].values()
     deploys = [service.get("deploy", {}) for service in services]
@@ -165,7 +166,7 @@ def choose_proxy_node(loaded: Loaded, stack: str, swarm: Swarm, origin: str | No
     }
 
     def rank(node_id: str) -> tuple[int, str]:
-        """Prefer the node with the most grants, since the services may need one of them."""
+        """Prefer the node that grants the most host access, since the services may need some."""
         grants = swarm.nodes[node_id].get("Description", {}).get("Grants") or ()
         return -len(grants), swarm.names({node_id})
 
@@ -264,7 +265,7 @@ def _list_address_uses(loaded: Loaded) -> Iterator[_AddressUse]:
 
 
 def check_fixed_addresses(loaded: Loaded, names: Collection[str]) -> None:
-    """Raise one ComposeError for all fixed addresses of these services, which nobody could reach."""
+    """Raise one ComposeError for all fixed IP addresses of these services.  Tasks can have none."""
     fixed_addresses = [
         (loaded.place("services", name, "networks", network, key), address)
         for name in sorted(names)
@@ -300,7 +301,7 @@ def check_fixed_addresses(loaded: Loaded, names: Collection[str]) -> None:
 def note_dead_addresses(loaded: Loaded) -> Loaded:
     """Add a note on each address of the project's own subnets in `dns` or `extra_hosts`.
 
-    Raises ComposeError for a service's name in such a place.
+    Raises ComposeError if `dns` has a service's name instead of an address.
     """
     notes = list(loaded.notes)
     for service, key, address in _list_address_uses(loaded):

@@ -31,7 +31,7 @@ _PAYLOAD_FOLDERS: Mapping[Section, str] = {"secrets": "/run/secrets", "configs":
 
 @dataclass(eq=False)
 class Tree:
-    """A path with its uses, and the paths that are seen through it."""
+    """A path with its mounts, and the nested paths that a service which mounts it can see."""
 
     #: The absolute path on the client.
     path: str

@@ -36,7 +36,8 @@ from swarmd.ports.trees import ROOT, Entry, EntryKind
 replace = msgspec.structs.replace
 #: The usual umasks differ in this bit, so a difference in it does not count as a change.
 _GROUP_WRITE = 0o020
-#: After a take-over, the origin of a volume's root is this prefix and the copied checkout's name.
+#: A take-over of a project from Docker Compose copies a checkout's folder into the volume.  The
+#: origin of the volume's root is then this prefix, followed by that checkout's name.
 _COPY_OF = "copy-of-"
 
 
@@ -54,7 +55,7 @@ class Scan:
     problems: dict[str, str] = field(default_factory=dict)
     #: The paths that other mounts hide.
     covered: Collection[str] = ()
-    #: Whether the entries have real owners.  If not, root stands in, and the volume's owners stay.
+    #: Whether the entries have real owners.  If not, they name root, and the volume's owners stay.
     has_owners: bool = True
     #: The directories that tasks mount as subpaths, and their parents.  Each entry describes the
     #: directory that is created if the volume has nothing there.
@@ -86,7 +87,10 @@ class Update:
 
 
 def add_mount_points(scan: Scan, parts: Collection[Part], owner: tuple[int, int] | None) -> Scan:
-    """Add the directories that these parts need.  As in Compose, root is the default owner."""
+    """Add the directories that `parts`, the subpaths that tasks mount from the volume, need.
+
+    As in Compose, root is the default owner.
+    """
     uid, gid = owner or (0, 0)
     # A new directory has no origin, so that no checkout deletes it.
     new_directory = Entry(EntryKind.DIRECTORY, mode=0o755, uid=uid, gid=gid)
@@ -145,7 +149,7 @@ def plan_update(
     # `base` has the entries of the last version, and `wanted` those of the next one.
     base = state.entries
     wanted = {
-        path: _carry_over(base.get(path), entry, scan) for path, entry in scan.entries.items()
+        path: _build_next_entry(base.get(path), entry, scan) for path, entry in scan.entries.items()
     }
 
     # Mount points stay even if the client lacks them, and are created if the volume lacks them.
@@ -201,7 +205,7 @@ def plan_update(
     kept &= affected - skipped
     forced &= differing - skipped
 
-    # A path that the volume had before it was ever sent gets no origin.
+    # A path that the volume had before it was ever sent gets no origin, so no checkout deletes it.
     never_sent = (kept | in_volume.keys()) - base.keys()
     for path in wanted.keys() & never_sent:
         wanted[path] = replace(wanted[path], origin="")
@@ -243,7 +247,7 @@ def _find_finder_files(base: Entries, scan: Scan) -> set[str]:
     }
 
 
-def _carry_over(old: Entry | None, new: Entry, scan: Scan) -> Entry:
+def _build_next_entry(old: Entry | None, new: Entry, scan: Scan) -> Entry:
     """Return the next version's entry for a path, from its `old` entry and the scan's `new` one.
 
     Two checkouts of the same files differ in their times, owners and umasks.  Those are not edits,
@@ -261,7 +265,7 @@ def _carry_over(old: Entry | None, new: Entry, scan: Scan) -> Entry:
 def _find_stale(
     changed_at: Mapping[str, Timestamp], state: FolderState, differing: set[str], forced: set[str]
 ) -> set[str]:
-    """Return the paths that were never sent, and are older than the volume's adoption.
+    """Return the paths that were never sent, and predate the volume's import or take-over.
 
     A folder that was once copied into the volume must not bring back what was deleted there since.
     """
