@@ -3,6 +3,9 @@
 An included file is a separate model: its paths are relative to its own directory, and a `.env`
 there gives defaults for its variables.  The including files override its declarations.  Two included
 files are not merged, so a name that both declare must have the same definition.
+
+`Place.spend` counts work against a limit for the whole load, so that no file can make loading
+endless (see `budget`).
 """
 
 import posixpath
@@ -22,7 +25,7 @@ def without_erased(documents: Sequence[Document]) -> tuple[Document, ...]:
     remaining: list[Document] = []
     for document in documents:
         for path in document.erased:
-            steps = sum(1 + _copy_steps(earlier.values) for earlier in remaining)
+            steps = sum(1 + _estimate_copy_cost(earlier.values) for earlier in remaining)
             Place(document, path).spend(steps)
             remaining = [
                 replace(earlier, values=shapes.mapped(erased(earlier.values, path), Place(earlier)))
@@ -32,7 +35,7 @@ def without_erased(documents: Sequence[Document]) -> tuple[Document, ...]:
     return tuple(remaining)
 
 
-def _copy_steps(file: Mapping[str, Json]) -> int:
+def _estimate_copy_cost(file: Mapping[str, Json]) -> int:
     """Return the cost of making a shallow copy of a file's sections."""
     return sum(len(part) for part in (file, *file.values()) if isinstance(part, dict)) // 64
 
@@ -87,7 +90,7 @@ class _Draft:
 
     def add(self, other: "_Draft", at: Place) -> None:
         """Add the other draft's entries, which replace those with the same names."""
-        at.spend(_copy_steps(self.file))
+        at.spend(_estimate_copy_cost(self.file))
         for kind in SECTIONS:
             if more := section(other.file, kind):
                 self.file[kind] = dict(sorted({**section(self.file, kind), **more}.items()))
@@ -105,16 +108,17 @@ def _merge_documents(
         at = Place(document, ("include",))
         entries = shapes.listed(file.pop("include", []), at)
         includes += [_Include(reader, shapes.mapped(entry, at), at, above) for entry in entries]
-    Place(documents[-1]).spend((len(files) - 1) * sum(map(_copy_steps, files)))
+    Place(documents[-1]).spend((len(files) - 1) * sum(map(_estimate_copy_cost, files)))
     draft = _Draft(merge(files, is_compose=documents[0].is_compose))
     if documents[0].is_compose:
         for name in section(draft.file, "services"):
             key = ("services", name, "env_file")
+            # Errors point to the last file that gives the service an `env_file`, if any does.
             document = max(reversed(documents), key=lambda document: document.depth(key))
             draft.readers[name] = reader, Place(document, key[:2])
     if includes:
         included = _load_includes(includes)
-        _override(included, draft, documents)
+        _apply_overrides(included, draft, documents)
         draft.add(included, includes[0].at)
     return draft
 
@@ -123,7 +127,8 @@ def _load_includes(includes: Sequence["_Include"]) -> _Draft:
     included = _Draft()
     for include in includes:
         draft = include.load()
-        for kind, name in included.list_conflicts(draft):
+        if conflict := next(included.list_conflicts(draft), None):
+            kind, name = conflict
             raise include.at.error(
                 f"include: {kind}.{name} is declared differently in two included files: rename one "
                 "of the two, or list both files in one `path` to merge them"
@@ -132,12 +137,12 @@ def _load_includes(includes: Sequence["_Include"]) -> _Draft:
     return included
 
 
-def _override(included: _Draft, including: _Draft, documents: Sequence[Document]) -> None:
+def _apply_overrides(included: _Draft, including: _Draft, documents: Sequence[Document]) -> None:
     """Change the included entries as the including files do, by Compose's rules."""
     for document in documents:
         for path in document.erased:
             at = Place(document, path)
-            at.spend(1 + _copy_steps(included.file))
+            at.spend(1 + _estimate_copy_cost(included.file))
             included.file = dict(shapes.mapped(erased(included.file, _to_normal_path(path)), at))
     for kind, name in list(included.list_conflicts(including)):
         entries = section(included.file, kind)
@@ -148,7 +153,7 @@ def _override(included: _Draft, including: _Draft, documents: Sequence[Document]
 
 
 def _to_normal_path(path: Path) -> Path:
-    """Return the path in the normal form of what was written at this path."""
+    """Convert the path of a key in a file as written to its path in the normalised file."""
     # The path of a service's key is ("services", NAME, KEY).  Some keys are moved into `deploy`.
     if path[0] == "services" and len(path) > 2 and path[2] in IN_DEPLOY:
         return (*path[:2], "deploy", *IN_DEPLOY[str(path[2])])

@@ -1,8 +1,9 @@
 """Merges Compose files: later ones add to and override earlier ones.
 
-A stack follows Docker's rules.  A scalar replaces the earlier one, unless it is a zero that cannot
-be told from an absent value, which was dropped when the file was read.  Mappings are merged, and
-lists are appended.  Outside `services`, a later entry replaces the earlier one of the same name.
+A stack follows Docker's rules.  A scalar replaces the earlier one.  The exception is a zero value
+that Docker cannot tell from an absent one: such a value was already dropped when its file was read.
+Mappings are merged, and lists are appended.  Outside `services`, a later entry replaces the earlier
+one of the same name.
 
 Within a service there are exceptions.  A port replaces an earlier port with the same published
 port.  A mount replaces a mount with the same target, and a secret or config replaces one with the
@@ -115,6 +116,7 @@ def once_each(items: Sequence[Json], key: str) -> list[Json]:
 
 
 def _identity(item: Json, key: str) -> str:
+    """Return a text that is equal for two items of the list `key` if they are duplicates."""
     if not isinstance(item, dict):
         parts = str(item).split(":")
         if key == "devices":  # SOURCE[:TARGET[:PERMISSIONS]]; the target defaults to the source
