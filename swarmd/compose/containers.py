@@ -74,12 +74,14 @@ def given(spec: Mapping[str, Json]) -> dict[str, Json]:
     return {
         key: value
         for key, value in spec.items()
-        if value is not None and (key in _POINTERS or value not in ("", [], {}, 0))
+        if value is not None and (key in _GO_POINTER_FIELDS or value not in ("", [], {}, 0))
     }
 
 
 #: The fields that are pointers in Go, so that an explicit zero differs from an absent value.
-_POINTERS = frozenset({"Init", "StopGracePeriod", "Delay", "MaxAttempts", "Window", "EnableIPv6"})
+_GO_POINTER_FIELDS = frozenset(
+    {"Init", "StopGracePeriod", "Delay", "MaxAttempts", "Window", "EnableIPv6"}
+)
 
 
 def volume_name(stack: str, name: str, volume: model.Volume) -> str:

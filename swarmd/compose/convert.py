@@ -65,7 +65,7 @@ class StackSpecs:
     is_compose: bool = False
 
     def locate_mounts(self, service: str) -> Place:
-        """Return where the service's `volumes` are written, which need not be its last file."""
+        """Return the place of the service's `volumes`, which may be in any file that defines it."""
         return self.declared.get(
             f"mounts {service}", self.declared[f"service {service}"] / "volumes"
         )
@@ -196,7 +196,7 @@ class _Converter:
     def _check_constraints(self, constraints: list[str]) -> None:
         """Refuse an invalid constraint now.
 
-        The daemon would do so only after deploying earlier services.
+        The daemon would refuse it too, but only after the earlier services had been deployed.
         """
         for constraint in constraints:
             from swarmd.model.scheduling.constraints import parse  # noqa: PLC0415 - slow to import
@@ -274,7 +274,7 @@ class _Converter:
         """Return the RestartPolicy, or None if the service sets none."""
         policy = deploy.get("restart_policy")
         if policy is None:
-            return self._old_restart_policy()
+            return self._convert_restart_key()
         delay = policy.get("delay")
         window = policy.get("window")
         return given(
@@ -286,7 +286,7 @@ class _Converter:
             }
         )
 
-    def _old_restart_policy(self) -> Json:
+    def _convert_restart_key(self) -> Json:
         """Convert a key such as `restart: on-failure:3`, from a file that was not written for a swarm."""
         restart = self._service.get("restart")
         if not restart:

@@ -129,13 +129,14 @@ def load(  # noqa: PLR0913 - all that the outcome depends on
     find_left_out = partial(
         profiles.left_out, asked=asked_profiles, environment=variables, named=named
     )
+    # An idle service's `env_file` is not read.  With `set`, all services count as idle.
     merged = combined(documents, reader, find_idle=find_left_out if with_env_files else set)
-    documents = (*reader.others, *documents)
+    documents = (*reader.others, *documents)  # add the files that `include` and `extends` have read
     left_out = find_left_out(section(merged, "services"))
     left_out_writes = profiles.map_written_paths(merged, left_out)
     merged = profiles.without(merged, left_out)
     model = {**{section: {} for section in SECTIONS}, **merged, "version": version}
-    # The shapes of `schema.FILE` and `resources` are what the types of `model` describe.
+    # The cast is safe: `schema.FILE` and `resources` have checked and normalised these values.
     written = cast("Model", model)
     has_classic_rules = not (is_version_3 or is_compose)
     services = _translate_services(written, documents, has_classic_rules=has_classic_rules)
@@ -175,8 +176,8 @@ def _translate_services(
         for translation in services.values():
             single_host.translate(translation, services)
     translate_relations(services)
-    is_honoured = is_compose or written["version"].startswith("2")
-    legacy.translate_single_host(services, is_honoured=is_honoured)
+    honours_single_host_keys = is_compose or written["version"].startswith("2")
+    legacy.translate_single_host(services, is_honoured=honours_single_host_keys)
     if is_compose:
         for translation in services.values():
             single_host.add_name(translation, services)
@@ -193,6 +194,7 @@ def within_grants(loaded: Loaded, node_grants: Callable[[], Sequence[Collection[
     `node_grants` returns the grants of each node.  It is called only if a service needs a grant.
     """
     services = dict(loaded.model["services"])
+    # Against an empty list of nodes, `denied_keys` returns every key that needs a grant.
     needing_grants = [name for name, service in services.items() if denied_keys(service, [])]
     nodes = node_grants() if needing_grants else []
     notes = list(loaded.notes)
@@ -238,6 +240,7 @@ def _read_version(documents: Sequence[Document]) -> str:
         given = document.values.get("version")
         version = "" if given is None else shapes.text(given, at)
         versions.append(DEFAULT_VERSION if version in ("", "3") else version)
+        # A first file of version 2.x may be followed by any 2.x, or by a file without a version.
         is_compatible = versions[0].startswith("2") and document.major_version in ("", "2")
         if versions[0] != versions[-1] and not is_compatible:
             raise at.error(

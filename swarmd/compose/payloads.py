@@ -1,8 +1,8 @@
 """Decides which secrets and configs a stack creates, with which data, and which services get them.
 
 "Payload" is the common word for a secret or a config.  Secret `pw` of stack `shop` is called
-`shop_pw`, unless it has a `name`.  All that the files declare are created, whether or not they are
-used, except external ones.  The data is taken byte for byte, and never appears in a message.
+`shop_pw`, unless it has a `name`.  Every declared payload is created, even if no service uses it,
+unless it is external.  The data is taken byte for byte, and never appears in a message.
 """
 
 import base64
@@ -169,7 +169,7 @@ class _Source:
         """Read the data.  Raises ComposeError if it is missing, too large, or an invalid template."""
         data = self._read()
         if self.entry.get("template_driver"):
-            # Templates are rare, and this import would cost a quarter of the time of a deployment.
+            # Import only when needed: this import would take a quarter of a deployment's time.
             from swarmd.wire.templates import TemplateError, check_payload  # noqa: PLC0415
 
             try:

@@ -1,4 +1,4 @@
-"""Plans the API calls that make a stack match its files.
+"""Plans the API calls that make a stack match its files.  A *payload* is a secret or a config.
 
 Unwanted services are removed before anything is created, because they hold names and ports.  Then
 come the networks, secrets and configs that services need, and then the services, with dependencies
@@ -71,7 +71,7 @@ class UpdateService:
     name: str
     spec: api.ServiceSpec
     resolves_image: bool
-    #: Whether the deployed service follows its tag.
+    #: Whether the deployed service is updated automatically when its tag gets a new image.
     is_followed: bool = False
 
 
@@ -120,8 +120,8 @@ def stack_plan(
         *_plan_payloads(specs.secrets, existing.secrets),
         *_plan_payloads(specs.configs, existing.configs),
     ]
-    tokens = [payload for payload in payloads if _is_token(payload)]
-    payloads = [payload for payload in payloads if not _is_token(payload)]
+    tokens = [payload for payload in payloads if _is_generated_jwt(payload)]
+    payloads = [payload for payload in payloads if not _is_generated_jwt(payload)]
     services = {
         service["Spec"]["Name"]: service
         for service in existing.services
@@ -151,7 +151,7 @@ def stack_plan(
     )
 
 
-def _is_token(payload: CreatePayload | UpdatePayload) -> bool:
+def _is_generated_jwt(payload: CreatePayload | UpdatePayload) -> bool:
     return payload.spec.get("Generator", "").startswith(JWT_PREFIX)
 
 
@@ -179,7 +179,7 @@ def _plan_payloads(
 ) -> list[CreatePayload | UpdatePayload]:
     """Plan to create or update each secret or config.
 
-    Raises ComposeError if an external is missing.
+    Raises ComposeError if one that is declared as external does not exist.
     """
     kind = wanted.kind
     existing_by_name = {payload["Spec"]["Name"]: payload for payload in existing}
@@ -230,10 +230,11 @@ def _check_networks(specs: StackSpecs, existing: Sequence[api.Network]) -> None:
 def _plan_removals(specs: StackSpecs, services: Mapping[str, api.Service]) -> list[RemoveService]:
     names_in_files = {*specs.services, *specs.left_out}
     unwanted = sorted(services.keys() - names_in_files)
+    # A one-off service is kept, because its command may still be running.
     return [
         RemoveService(services[name]["ID"], name)
         for name in unwanted
-        if _get_label(services[name]["Spec"], ONE_OFF) != "yes"  # its command may still run
+        if _get_label(services[name]["Spec"], ONE_OFF) != "yes"
     ]
 
 
