@@ -1,6 +1,10 @@
-"""Routes whose clients get errors, and tasks that are ejected for theirs.  Pure.
+"""Finds the routes whose clients get errors, and the tasks that the proxies have ejected.  Pure.
 
-No text here comes from a client or a container.
+An *outage* is a period in which a route fails requests.  A task is *ejected* if it gets no requests
+for a while because it has failed too many.  A *finding* is a `Problem`, or `Undecided` if it is too
+early to tell.  A problem's `follows` is the key of its cause, and its `grace` is how long it must
+last before the *receivers* of notifications are told.  No text here comes from a client or a
+container.
 """
 
 import shlex
@@ -66,7 +70,8 @@ _CAUSES = {
     Ending.PROXY_ERROR: "the proxy itself answers {status}: run `swarmd doctor`",
 }
 
-#: A stack's name and a network's id.  The work of one stack never delays another's message.
+#: A stack's name and a network's id.  The stack is included so that planned work in one stack
+#: never delays the notification of an outage in another.
 _StackNetwork = tuple[str, str]
 
 
@@ -187,7 +192,8 @@ def _relate_to_backends(
 
     The route may depend on any of `backends`, such as its database.
     """
-    returned_at = 0
+    # The latest time since which one of the backends has had a ready task.
+    backends_ready_at = 0
     is_planned = False
     follows = problem.follows
     for service in backends:
@@ -195,18 +201,18 @@ def _relate_to_backends(
         finding = findings.get(service_key(service.id))
         ready_times = [task.running_at for task in tasks if task.is_wanted and task.is_ready]
         if ready_times and not isinstance(finding, Problem):
-            returned_at = max(returned_at, min(ready_times))
+            backends_ready_at = max(backends_ready_at, min(ready_times))
         elif finding and not ready_times:
-            # An older problem does not explain the outage, and its receivers would get no new
-            # message.
+            # Only what began at about the time of the outage counts as its cause.  If the outage
+            # were linked to an older problem, receivers would get no new message about it.
             changed = [task for task in tasks if abs(task.observed_at - outage.since) < MINUTE]
             is_planned = is_planned or (bool(changed) and _is_planned(finding, changed))
             is_new = isinstance(finding, Problem) and abs(finding.since - outage.since) < MINUTE
             if service.id == problem.service_id or (is_new and problem.stack and not follows):
                 follows = finding.key
-    if outage.failed_at <= returned_at + _READING_DELAY:
+    if outage.failed_at <= backends_ready_at + _READING_DELAY:
         return Undecided(problem.key)
-    failing_for = outage.failed_at - max(outage.since, returned_at)
+    failing_for = outage.failed_at - max(outage.since, backends_ready_at)
     is_due = not is_planned and failing_for >= _NOTIFY_AFTER
     return replace(problem, follows=follows, grace=IMMEDIATE if is_due else SLOW)
 
@@ -216,14 +222,15 @@ def _relate_to_release(
 ) -> Sequence[Finding]:
     """Link an outage to the update that may have caused it.
 
-    A bad release is one incident, from the first doubt until its last task is replaced.
+    A version that fails requests is reported as one incident, from the time when it is first
+    suspected until its last task is replaced.
     """
     status = service.update_status
     key = update_key(service.id)
     if status is None or isinstance(findings.get(problem.follows), Problem):
         return [problem]
     state = view.current(service).check_state
-    # An outage that was due before the update is an incident already.
+    # An outage that was old enough to be notified before the update began has its own incident.
     is_doubted = state is CheckState.DOUBTED and outage.since + _NOTIFY_AFTER > status.started_at
     if not (is_doubted or _has_failed_release(view, service, outage)):
         return [problem]
@@ -245,7 +252,10 @@ def _relate_to_release(
 
 
 def _has_failed_release(view: View, service: Service, outage: Outage) -> bool:
-    """Whether a version has failed its check in this outage, or earlier and still takes part."""
+    """Return whether a version of the service has failed the check of its answers to requests.
+
+    A failure before this outage counts only if a task of that version is involved in the outage.
+    """
     versions = {task.spec_version for task in _list_tasks(view, service, outage.task_ids)}
     return any(
         stored.answers_failed_at >= outage.since or stored.version in versions
@@ -267,8 +277,8 @@ def _describe_ejections(
     """Describe ejected tasks.  Receivers are notified only if one fails again after its return."""
     key = f"ejected/{service.id}"
     ejected_ids = [task_id for task_id, ejection in ejections.items() if ejection.ends_at > now]
-    # A task that is tried again has not recovered yet, least of all for clients that bypass the
-    # proxies.
+    # A task whose ejection has ended is only on trial, and may still be failing.  Clients that
+    # bypass the proxies reach it in any case.
     unrecovered_ids = [
         task_id for task_id, ejection in ejections.items() if not ejection.has_recovered
     ]

@@ -8,6 +8,9 @@ A problem's `grace` is how long it must last before anybody is notified: `IMMEDI
 `BRIEF`, `SLOW` and `PLANNED` are such durations, in rising order.  Its `follows` is the key of the
 problem that has caused it, so that both are reported as one incident.  The parameter `base` is the
 service's general problem ("web has 1 of 3 replicas"), which the methods copy and make specific.
+
+A *slot* is one replica of a service, and its *home* is the node that has its data.  A *move* brings
+that data to another node.  A *save* is a snapshot of a stack's data, for which an update may wait.
 """
 
 from collections.abc import Iterator, Sequence
@@ -75,15 +78,15 @@ from swarmd.volumes.slots import bound_slots
 #: Each diagnosis of waiting tasks examines every node, so one search makes only this many.
 _MAX_DIAGNOSES = 5
 #: How long a phase of a move may keep a slot stopped before that is reported.
-_MOVE_TIME = 60 * SECOND
-#: How long the task may then take to start.
+_MAX_MOVE_PHASE_TIME = 60 * SECOND
+#: How long the slot's task may take to start after a move has ended.
 _START_TIME = 20 * SECOND
 #: How long a service that has served may be without a ready task. Its clients fail meanwhile.
 _MAX_OUTAGE = 45 * SECOND
 
 
 def service_key(service_id: str) -> str:
-    """Return the key of the trouble with a service's tasks, or with a job's runs."""
+    """Return the key that identifies the problem with a service's tasks, or with a job's runs."""
     return f"service/{service_id}"
 
 
@@ -108,9 +111,8 @@ class Examiner:
             if key not in ready_slots and attempts[0].is_expected
         ]
         wanted_count = view.scaled_spec(service).slots
-        wanted_count = (
-            len(ready_slots) + len(unready_slots) if wanted_count is None else wanted_count
-        )
+        if wanted_count is None:  # a global service has no number of replicas
+            wanted_count = len(ready_slots) + len(unready_slots)
         base = Problem(
             key=service_key(service.id),
             topic=Topic.REPLICAS,
@@ -118,17 +120,17 @@ class Examiner:
             title=f"{service.name} has {len(ready_slots)} of {wanted_count} replicas",
             command=f"swarmd service explain {service.name}",
         )
-        loops = [
+        crash_loops = [
             loop
             for attempts in slots.values()
             if (loop := self._find_crash_loop(service, base, attempts))
         ]
-        problem = next((loop for loop in loops if isinstance(loop, Problem)), None)
+        problem = next((loop for loop in crash_loops if isinstance(loop, Problem)), None)
         if problem is None and len(ready_slots) < wanted_count and not self._is_moving(service):
             problem = self.waiting(service, base) or self._describe_shortfall(
                 service, base, unready_slots
             )
-        if problem or loops or len(ready_slots) < wanted_count:
+        if problem or crash_loops or len(ready_slots) < wanted_count:
             yield problem or Undecided(base.key)
         if problem := self._find_unattended(service, base):
             yield problem
@@ -167,9 +169,9 @@ class Examiner:
         )
 
     def _is_moving(self, service: Service) -> bool:
-        """Whether a move has stopped its slot a moment ago, as planned, and its node is not down."""
+        """Whether the service was just stopped to move its data, and the move's node is not down."""
         return any(
-            self._now - move.since < (_START_TIME if move.has_ended else _MOVE_TIME)
+            self._now - move.since < (_START_TIME if move.has_ended else _MAX_MOVE_PHASE_TIME)
             for move in self._view.operations().values()
             if move.action is Action.MOVE and move.has_stopped and move.phase is not Phase.FAILED
             if service.name in (move.service, *move.sharers) and not self._is_down(move.node_id)
@@ -230,7 +232,7 @@ class Examiner:
         cause = f"{called(view, first)} {wait_phrase}: {phrase(nodes) or first.status.err}"
         former_node = self._find_former_node(first)
         spec = view.spec(service)
-        is_held = any(
+        has_open_volume_operation = any(
             operation.service == service.name for operation in view.open_operations().values()
         )
         # Unless the service is judged to have failed, the task may only be waiting for something
@@ -246,7 +248,7 @@ class Examiner:
         needs_action = self._needs_manual_recovery(service, waiting)
         if loss and loss.awaits_restore and view.service_named(loss.service):
             follows = loss_key(loss.id)
-        elif doubt(view, service, first.slot):
+        elif doubt(view, service, first.slot):  # the slot's home may have outdated data
             follows = doubt_key(label_of(view, service, first.slot))
         elif is_sticky(spec.labels) and (records := locate_data(view, spec, first.slot).unusable):
             follows = unusable_key(records[0])
@@ -271,7 +273,7 @@ class Examiner:
             # This shortens "web.1 waits: waiting for db" to "web.1 waits for db".
             cause=cause.replace(f"{wait_phrase}: waiting for ", f"{wait_phrase} for ", 1),
             since=min(task.created_at for task in waiting),
-            grace=PLANNED if former_node or is_held else grace,
+            grace=PLANNED if former_node or has_open_volume_operation else grace,
             follows=follows,
             steps=steps,
             needs_action=needs_action or None,
@@ -280,8 +282,8 @@ class Examiner:
     def _needs_manual_recovery(self, service: Service, waiting: Sequence[Task]) -> bool:
         """Return whether a person has to act, because a waiting task's former node is down.
 
-        Nobody has to if the slot's data is on that node, and a fail-over or a restore will start the slot
-        elsewhere by itself.
+        No action is needed if the slot's data is on that node, and an automatic fail-over or
+        restore will start the slot elsewhere.
         """
         view = self._view
         for task in waiting:
@@ -424,6 +426,7 @@ def _advise_on_wait(view: View, service: Service, task: Task, now: Timestamp) ->
             return merge_steps((*recovery_steps, add))
         return merge_steps((add, *recovery_steps))
     for home in homes(view, task):
+        # Another task may be running a database server on the same files.
         if server := find_other_server(view, task, home.id):
             args = ("swarmd", "service", "scale", f"{service.name}=0")
             return (NextStep(f"leave the files to {server}", args, f"{service.name} stays off"),)
@@ -431,7 +434,7 @@ def _advise_on_wait(view: View, service: Service, task: Task, now: Timestamp) ->
 
 
 def _advise_saving_again(view: View, service: Service) -> Sequence[NextStep]:
-    """Return the step for a service that a failed save holds.  Any update repeats the save."""
+    """Return the step for a service that waits for a failed save.  Any update repeats the save."""
     save = find_awaited_save(view, view.current(service))
     if not (save and save.problem):
         return ()

@@ -53,6 +53,7 @@ class Checker:
         self._ports = ports
         self._identity = identity
         self._peers = peers
+        #: Returns the ids of the nodes that this node currently hears by gossip.
         self._alive = alive
         self._planes = planes
         self._state_dir = state_dir
@@ -63,7 +64,11 @@ class Checker:
         return pack(await self.examine(request.ways, request.down))
 
     async def examine(self, ways: Sequence[Way], down: Collection[str] = ()) -> Examined:
-        """Check this host, and probe the network paths to the nodes in `ways`."""
+        """Check this host, and probe the network paths to other nodes.
+
+        Each of `ways` has the addresses of one node to probe.  `down` has the ids of the nodes that
+        the managers regard as down, although the asking manager still hears their gossip.
+        """
         ports = self._ports
         async with asyncio.TaskGroup() as group:
             probes = [group.create_task(self._probe(target)) for target in ways]
@@ -117,6 +122,8 @@ class Checker:
         except OSError as failure:
             error = str(failure) or "no answer"
         echo = self._ports.echo or SocketEcho()
+        # These test the overlay network with a small ping, a ping of the full MTU, and a TCP
+        # connection.  None means that the test was not made, or tells nothing.
         has_small_reply = None
         has_full_reply = None
         full_bytes = 0
@@ -151,7 +158,10 @@ class Checker:
     # ---- all nodes, by a manager
 
     async def examine_leaderless(self, view: View, hostname: str) -> list[Answered]:
-        """Do as `examine_all` on a manager without a leader, whose view may have no nodes yet."""
+        """Run `examine_all` on a manager that has no leader, and put that manager's result first.
+
+        The view may have no nodes yet.  The manager then checks only itself.
+        """
         results = {result.node_id: result for result in await self.examine_all(view)}
         node_id = self._identity().node_id
         own_result = results.pop(node_id, None) or Answered(

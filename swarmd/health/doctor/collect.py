@@ -165,7 +165,7 @@ async def _has_route_out(kernel: Kernel) -> bool | None:
 
 
 async def _lacks_engine_rules(info: EngineInfo | None, kernel: Kernel) -> bool:
-    """Return whether the engine must have written rules for its default bridge, and they are gone."""
+    """Return whether the firewall rules that the engine wrote for its default bridge are gone."""
     if info is None or not (_LINKS / "docker0").exists():
         return False
     engine_pid = _read_text(_ENGINE_PID).strip() or "0"
@@ -203,7 +203,7 @@ def pool_holder(subnets: Iterable[str]) -> str:
     """Return the host's subnet that covers the whole default address pool, or an empty string."""
     pools = [ipaddress.IPv4Network(pool) for pool in DEFAULT_ADDR_POOL]
     used = (ipaddress.IPv4Network(subnet) for subnet in subnets if ":" not in subnet)
-    joined = ipaddress.collapse_addresses(used)
+    joined = ipaddress.collapse_addresses(used)  # adjacent subnets may cover the pool together
     return next(
         (str(subnet) for subnet in joined if all(pool.subnet_of(subnet) for pool in pools)), ""
     )
@@ -214,7 +214,10 @@ def tunnels(dump: str) -> tuple[str, tuple[str, ...]]:
 
     The dump contains the node's private key, which must not be passed on.
     """
-    interface, *peers = [line.split("\t") for line in dump.splitlines()] or [[]]
+    rows = [line.split("\t") for line in dump.splitlines()]
+    if not rows:
+        return "", ()
+    interface, *peers = rows
     if len(interface) < 4:
         return "", ()
     # The columns of a peer are: 2 its endpoint, 4 its last handshake, 6 the bytes sent to it.

@@ -31,8 +31,8 @@ class Finding(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     severity: Severity
     text: str
     remedy: str = ""
-    #: True if the text may quote a label, a command or its output. A bug report then gets only its
-    #: gist.
+    #: True if the text may quote a label, a command or its output. A bug report then gets only a
+    #: redacted version of the text.
     may_quote: bool = False
     #: The `Problem.key` of the same fault. It is empty if only a probe finds the fault.
     key: str = ""

@@ -23,7 +23,7 @@ _MAX_JUMP_DEPTH = 20
 _MAX_LINE_CHARS = 8192
 #: Interfaces that carry no traffic from other nodes: loopback and those of containers.
 INWARD = re.compile(r"lo|docker.*|br-.*|swb.*|veth.*|virbr.*|lxc.*|lxd.*")
-#: What firewalld's services open.
+#: The ports that each of firewalld's predefined services opens.
 _SERVICES = {
     "docker-swarm": ("2377/tcp", "7946/udp", "4789/udp"),
     "http": ("80/tcp",),
@@ -32,7 +32,7 @@ _SERVICES = {
 }
 _RICH_PORT = re.compile(r'port port="([\d-]+)" protocol="(\w+)"')
 #: The zones of firewalld that hold local bridges, and no other nodes.
-_INWARD_ZONES = ("docker", "docker-forwarding", "libvirt", "libvirt-routed")
+_LOCAL_BRIDGE_ZONES = ("docker", "docker-forwarding", "libvirt", "libvirt-routed")
 #: The options that change nothing for a new packet from another node.
 _HARMLESS_OPTIONS = {"-m", "-s", "--comment", "--reject-with", "--ctstate", "--state", "--dst-type"}
 
@@ -95,7 +95,7 @@ def closed(listing: str, wanted: Sequence[str]) -> list[str]:
             if verdict is None:
                 verdict = passes(target, protocol, port, depth + 1)
             elif not rule.is_understood or (not verdict and rule.is_source_specific):
-                continue
+                continue  # a drop for only some senders is assumed not to hit the other nodes
             if verdict is not None:
                 return verdict
         return policies.get(chain)
@@ -121,7 +121,7 @@ def drops_outgoing(listing: str) -> bool:
 def active_zones(listing: str) -> list[str]:
     """Return the zones in `firewall-cmd --get-active-zones` that other nodes may be in."""
     lines = [line for line in listing.splitlines() if line.strip() and not line[0].isspace()]
-    return [zone for line in lines if (zone := line.split()[0]) not in _INWARD_ZONES]
+    return [zone for line in lines if (zone := line.split()[0]) not in _LOCAL_BRIDGE_ZONES]
 
 
 def closed_by_firewalld(listing: str, wanted: Sequence[str]) -> list[str]:
@@ -145,7 +145,7 @@ def closed_by_firewalld(listing: str, wanted: Sequence[str]) -> list[str]:
             if rich_port := _RICH_PORT.search(value):
                 open_ports.append(f"{rich_port[1]}/{rich_port[2]}")
             elif "service name=" not in value:
-                return []
+                return []  # the rule names neither a port nor a service, so all ports count as open
     ranges = [port.replace("-", ":").split("/") for port in open_ports]
     wanted_pairs = [port.split("/") for port in wanted]
     return [

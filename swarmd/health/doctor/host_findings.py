@@ -1,4 +1,8 @@
-"""Derives findings from a host's facts.  Pure."""
+"""Turns what `swarmd doctor` has observed on one host (`HostFacts`) into findings.  Pure.
+
+A *finding* is a problem or a warning in the doctor's report.  Its *remedy*, if it has one, is a
+command that the user can copy.
+"""
 
 import re
 import shlex
@@ -50,10 +54,11 @@ _GIB = 1 << 30
 _MINUTE_S = 60
 #: The doctor warns when this share of a limit is in use.
 _WARNING_SHARE = 0.8
-#: It advises raising the limit by this factor.
+#: The warning advises raising the limit by this factor.
 _RAISE_FACTOR = 4
 _PERSIST_SYSCTL = "Put the new limit into /etc/sysctl.d as well, for the next boot."
-#: nftables 0.9.8 writes the keys of slots (see `ingress.balance`) in the wrong byte order.
+#: nftables 0.9.8 writes the keys of the load-balancing maps (see `ingress.balance`) in the wrong
+#: byte order.
 _OLDEST_NFT = (1, 0, 2)
 
 
@@ -244,18 +249,18 @@ def _check_kernel(facts: HostFacts) -> Iterator[Finding]:
                 *_format_ports(closed_ports, "{protocol} dport {number}", "ip protocol {vrrp}"),
             ),
         )
-    if drops.names:
+    if dns_chain := drops.names:
         yield _problem(
-            f"The chain `{drops.names}` of nftables drops containers' DNS queries, so names do not "
+            f"The chain `{dns_chain}` of nftables drops containers' DNS queries, so names do not "
             f"resolve. {_PERSIST_RULES}",
-            _make_insert_command(drops.names, f"iifname {BRIDGE_PREFIX}* th dport {RESOLVER_PORT}"),
+            _make_insert_command(dns_chain, f"iifname {BRIDGE_PREFIX}* th dport {RESOLVER_PORT}"),
         )
-    if drops.outwards:
+    if forward_chain := drops.outwards:
         yield _problem(
-            f"The chain `{drops.outwards}` of nftables drops what containers send to other hosts, and "
+            f"The chain `{forward_chain}` of nftables drops what containers send to other hosts, and "
             f"what is sent to them. {_PERSIST_RULES}",
             _make_insert_command(
-                drops.outwards, f"iifname {BRIDGE_PREFIX}*", f"oifname {BRIDGE_PREFIX}*"
+                forward_chain, f"iifname {BRIDGE_PREFIX}*", f"oifname {BRIDGE_PREFIX}*"
             ),
         )
 
@@ -296,7 +301,8 @@ def _check_tunnel(facts: HostFacts) -> Iterator[Finding]:
 def _check_networks(facts: HostFacts, node_id: str) -> Iterator[Finding]:
     """Report the warnings, failures and repairs of the networks that swarmd maintains."""
     keys = {text: fault_key(kind, node_id) for text, kind in facts.fault_kinds.items()}
-    # `info` also warns of refused networks, which are among the failures.
+    # `facts.kept` has the recent failures and repairs of the node's networks.  The warnings of
+    # `docker info` repeat some of the failures, and those warnings are skipped.
     failures = "\n".join(facts.kept.failures if facts.kept else ())
     for warning in facts.warnings:
         if (text := warning.removeprefix("WARNING: ")) not in failures:
@@ -306,15 +312,15 @@ def _check_networks(facts: HostFacts, node_id: str) -> Iterator[Finding]:
     for failure in facts.kept.failures:
         yield replace(_problem(f"{failure[:1].upper()}{failure[1:]}."), key=keys.get(failure, ""))
     for repair in facts.kept.repairs:
-        often = f", {repair.times} times so far" if repair.times > 1 else ""
+        repeat_note = f", {repair.times} times so far" if repair.times > 1 else ""
         yield _warning(
-            f"Repaired {_format_age(repair.ago_s)} ago{often}: {repair.what}. If this repeats, find the "
+            f"Repaired {_format_age(repair.ago_s)} ago{repeat_note}: {repair.what}. If this repeats, find the "
             "program on this host that changes the network or the firewall."
         )
 
 
 def _convert_info_warning(warning: str) -> Finding:
-    """Convert a warning of `docker info`.  One from the proxy may quote its configuration."""
+    """Convert a warning of `docker info`.  The proxy's warnings may quote its configuration."""
     text = warning.removeprefix("WARNING: ").rstrip(".")
     return Finding(severity=Severity.WARNING, text=f"{text[:1].upper()}{text[1:]}.", may_quote=True)
 

@@ -25,7 +25,7 @@ _MANAGED_TABLES = ("swarmd", "docker-bridges", "firewalld")
 _MAX_JUMP_DEPTH = 20
 #: Headers that a packet of any family has, or may have.
 _COMMON_HEADERS = ("ether", "th")
-#: A family of tables and headers → its name in `meta nfproto`.
+#: Maps the family of a table or header to its name in `meta nfproto`.
 _FAMILIES = {"ip": "ipv4", "ip6": "ipv6"}
 #: The statements that end a packet's path, and whether they let it pass.
 _VERDICTS = {"accept": True, "drop": False, "reject": False}
@@ -112,8 +112,8 @@ class Tables:
                 if kind in ("jump", "goto"):
                     verdict = self._find_verdict((*place[:2], value["target"]), packet, depth + 1)
                 # An accept counts even if it is only for some senders.  A drop must be for all.
-                weakest_fit = _Match.SOME if verdict else _Match.YES
-                if verdict is not None and fit <= weakest_fit:
+                weakest_sufficient_match = _Match.SOME if verdict else _Match.YES
+                if verdict is not None and fit <= weakest_sufficient_match:
                     return verdict
         return None
 
@@ -191,7 +191,10 @@ def _match_condition(
 
 
 def _match_link(link: str, names: Sequence[str]) -> bool | _Match:
-    """Match an interface.  The host's network card is unknown, so any outward name may be it."""
+    """Match an interface.  An empty `link` stands for the host's network card.
+
+    The card's name is unknown, so it may be any name that is not loopback's or a container's.
+    """
     if not link and not all(map(INWARD.fullmatch, names)):
         return _Match.SOME
     return any(fnmatchcase(link, name) for name in names)
@@ -214,12 +217,12 @@ def drops_of(tables: Tables, ports: Iterable[str], tunnelled_port: int = 0) -> D
         number, _, protocol = port.partition("/")
         blocking_chains[port] = tables.dropping("input", Packet(protocol, int(number)))
     link = f"{BRIDGE_PREFIX}1"
-    frame = Packet("udp", tunnelled_port, comes_by=TUNNEL, family="ip6")
+    encrypted_packet = Packet("udp", tunnelled_port, comes_by=TUNNEL, family="ip6")
     return Drops(
         ports={port: chain for port, chain in blocking_chains.items() if chain},
         names=tables.dropping("input", Packet("udp", RESOLVER_PORT, comes_by=link)),
         outwards=tables.dropping("forward", Packet("tcp", 443, comes_by=link)),
-        encrypted=tables.dropping("input", frame) if tunnelled_port else "",
+        encrypted=tables.dropping("input", encrypted_packet) if tunnelled_port else "",
     )
 
 

@@ -1,4 +1,9 @@
-"""Derives findings from the nodes' reports about one another.  Pure."""
+"""Turns the results of the nodes' probes of one another into findings.  Pure.
+
+A *finding* is a problem or a warning in the report of `swarmd doctor`.  An `Answered` has the
+results of one node, and a `Reach` is the result of its probe of one other node.  A *slot* is one
+replica of a service.
+"""
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
@@ -15,7 +20,7 @@ from swarmd.model.node_steps import QUORUM_STEPS, advise_joining, advise_leaving
 
 #: A larger offset between clocks harms certificates and logs.
 _MAX_CLOCK_OFFSET_S = 5.0
-#: WireGuard's headers, and the longer IPv6 header inside it.
+#: The bytes that encryption adds to a packet: WireGuard's headers, and the longer IPv6 header.
 _ENCRYPTION_BYTES = 100
 _NO_LEADER = (
     "The swarm has no leader, so nothing can be changed: more than half of the managers must answer "
@@ -53,7 +58,7 @@ def down(
 ) -> Finding:
     """Return the warning for a node that is down, and so was not checked.
 
-    `waiting` names sticky slots, and `advice` says how they get their data back.
+    `waiting` names the slots whose data is on that node, and `advice` says how to recover the data.
     """
     data_note = (
         f", and has the data of {', '.join(waiting)}, which cannot run without it"
@@ -88,7 +93,10 @@ def down_with_returning_slots(hostname: str, advice: str) -> Finding:
 
 
 def no_route_out(services: Sequence[str], entry: str) -> Finding:
-    """The warning for a node whose tasks cannot answer all clients that the node `entry` lets in."""
+    """Return the warning for a node without a default route.
+
+    Its tasks cannot answer clients from other networks that connect through the node `entry`.
+    """
     return Finding(
         severity=Severity.WARNING,
         text=f"This host has no default route, and {entry} has one. So its tasks of "
@@ -147,6 +155,7 @@ def _list_pair_findings(nodes: Sequence[Answered]) -> Iterator[Finding]:
         for reach in node.examined.reaches
         if (text := _describe_path_problem(node, reach, broken))
     }
+    # A problem that is the same in both directions is reported only once.
     for (source, target), text in problems.items():
         if problems.get((target, source)) != text:
             yield Finding(severity=Severity.PROBLEM, text=f"From {source} to {target}: {text}")
@@ -169,14 +178,14 @@ def _describe_path_problem(node: Answered, reach: Reach, broken: AbstractSet[str
         return _describe_port_problem(reach.port_error, reach.port)
     if not reach.is_heard:
         return "gossip does not arrive; open 7946/udp."
-    if reach.small is False:
+    if reach.small is False:  # even a small ping was lost; None would mean that none was tried
         advice = f"open {overlay_port}/udp"
         if broken & {node.node_id, reach.node_id}:
             advice = (
                 f"fix the hosts' own problems first, then check that {overlay_port}/udp is open"
             )
         return f"no packet of the overlay networks comes back; {advice}."
-    if reach.full is False:
+    if reach.full is False:  # only a ping of the full MTU was lost
         return (
             f"small packets of the overlay networks come back, those of {reach.full_bytes} bytes do "
             f"not: the path's MTU is below the network card's. {_advise_lower_mtu(reach.largest_bytes)}"

@@ -25,9 +25,9 @@ CALM = MINUTE
 MOST_INCIDENTS = 500
 #: The most notices in the outbox of one receiver.
 MOST_NOTICES = 50
-#: The most open incidents of one stack, so that no tenant takes the room of another.
+#: The most open incidents of one stack, so that one stack cannot use up a receiver's limit.
 _MAX_INCIDENTS_PER_STACK = 25
-#: A stack gets no further incident once this many are open, which leaves room for dead nodes.
+#: A stack gets no further incident once this many are open, so that node failures still fit.
 _MAX_INCIDENTS_FOR_STACKS = 400
 
 
@@ -39,18 +39,18 @@ class Watch:
         self._first_seen_at: dict[str, Timestamp] = {}
         self._last_seen_at: dict[str, Timestamp] = {}
         #: The keys that were a problem, and have stayed unresolved since. It is None before the
-        #: first look.
+        #: first call of `look`.
         self._open_keys: AbstractSet[str] | None = None
         #: the problems that have outlasted their grace time, each before its effects
         self._due_incidents: list[Sequence[Problem]] = []
         #: Maps an effect's key to that of its cause. An entry stays while the cause is being
         #: repaired.
         self._causes: dict[str, str] = {}
-        #: The keys that are no problem now, but may not be over.
+        #: The keys of problems that are not present now, but cannot be declared over yet.
         self._undecided: AbstractSet[str] = frozenset()
         #: For each key that has lately ended, the time of its end and the services that were scaled
         #: to zero then.
-        self._ends: dict[str, tuple[Timestamp, AbstractSet[str]]] = {}
+        self._recent_ends: dict[str, tuple[Timestamp, AbstractSet[str]]] = {}
 
     def look(self, found: Found, now: Timestamp) -> None:
         """Update the watch with the list of problems as of `now`."""
@@ -65,13 +65,15 @@ class Watch:
         previously_open = found.unresolved if self._open_keys is None else self._open_keys
         self._open_keys = found.problems.keys() | (found.unresolved & previously_open)
         self._last_seen_at.update(dict.fromkeys(self._open_keys, now))
-        self._ends = {key: end for key, end in self._ends.items() if now - end[0] < 2 * CALM}
-        self._ends |= dict.fromkeys(previously_open - self._open_keys, (now, found.at_zero))
+        self._recent_ends = {
+            key: end for key, end in self._recent_ends.items() if now - end[0] < 2 * CALM
+        }
+        self._recent_ends |= dict.fromkeys(previously_open - self._open_keys, (now, found.at_zero))
         self._undecided = found.unresolved - found.problems.keys()
         current_causes = {
             key: problem.follows for key, problem in found.problems.items() if problem.follows
         }
-        # An effect keeps its cause if that is no longer a problem, but its incident is not over.
+        # An effect stays linked to a cause that has gone away, until the cause's incident is over.
         causes_under_repair = {
             key: cause
             for key, cause in self._causes.items()
@@ -107,10 +109,10 @@ class Watch:
         return open_incident is not None and not _has_worsened(problem, open_incident)
 
     def _was_at_zero(self, key: str, service_id: str) -> bool:
-        """Whether the service was at zero when the problem ended.  True if that is not known."""
-        if key not in self._ends:
+        """Whether the service was scaled to zero when the problem ended.  True if unknown."""
+        if key not in self._recent_ends:
             return True
-        _, services_at_zero = self._ends[key]
+        _, services_at_zero = self._recent_ends[key]
         return service_id in services_at_zero
 
     def advanced(self, view: View, receiver: Receiver) -> Receiver:
@@ -159,9 +161,10 @@ def _has_worsened(problem: Problem, open_incident: Incident) -> bool:
 
 
 def _is_news(problem: Problem, open_incident: Incident) -> bool:
+    """Return whether an announced problem has worsened, spread or recurred since its notice."""
     has_worsened = _has_worsened(problem, open_incident)
     if problem.spread_at:
-        # `spread_at` is imprecise, so a spread shortly after the announced one is not news.
+        # `spread_at` is imprecise, so a time shortly after the announced one counts as the same.
         return has_worsened or problem.spread_at > open_incident.occasion + BRIEF
     return has_worsened or problem.occasion != open_incident.occasion
 

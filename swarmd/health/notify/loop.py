@@ -74,7 +74,8 @@ class Notifications:
                     watch.look(await self._survey.search(), self._store.now())
                     took_s = self._survey.search_cost_s
                     if any(map(watch.has_all_clear, self._store.view().receivers().values())):
-                        await self._survey.measure(force=True)  # a disk may be full again
+                        # Measure again before an all-clear, because a disk may be full again.
+                        await self._survey.measure(force=True)
                         watch.look(await self._survey.search(), self._store.now())
                     view = self._store.view()
                     for receiver in view.receivers().values():
@@ -108,7 +109,8 @@ class Notifications:
             )
             return [PutReceiver(record=new) for old, new in pairs if new != old]
 
-        if decide(self._store.glance(), 0):
+        has_changes = bool(decide(self._store.glance(), 0))
+        if has_changes:
             write = Write(request_id=RequestID(""), principal="notifications", decide=decide)
             try:
                 await self._store.write(write)
@@ -130,7 +132,7 @@ class Notifications:
             # Retry until the outcome is stored, or else the message would be sent again.
             while not await self._update(receiver.name, outcome):  # noqa: ASYNC110
                 await asyncio.sleep(PERIOD_S)
-            period_s = receiver.heartbeat / SECOND
+            period_s = receiver.heartbeat / SECOND  # 0 unless the receiver gets heartbeats
             await asyncio.sleep(period_s if is_sent else min(retry_s, period_s or retry_s))
             retry_s = _FIRST_RETRY_S if is_sent else min(2 * retry_s, _MAX_RETRY_S)
 
@@ -176,6 +178,6 @@ class Notifications:
 
 def _record_attempt(sent: Sequence[Notice], problem: str, receiver: Receiver) -> Receiver:
     """Return the receiver with the outcome of an attempt to reach it."""
-    is_still_there = receiver.outbox[: len(sent)] == tuple(sent)
-    outbox = receiver.outbox[len(sent) :] if is_still_there else receiver.outbox
+    starts_with_sent = receiver.outbox[: len(sent)] == tuple(sent)
+    outbox = receiver.outbox[len(sent) :] if starts_with_sent else receiver.outbox
     return replace(receiver, outbox=outbox, problem=problem)

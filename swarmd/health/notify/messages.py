@@ -51,7 +51,10 @@ def alert(problem: Problem, effects: Sequence[Problem], since: Timestamp) -> Not
 
 
 def all_clear(key: str, incident: Incident, ended_at: Timestamp, fate: str) -> Notice:
-    """Return the notice that an incident is over.  `fate` is empty after a recovery."""
+    """Return the notice that an incident is over.
+
+    `fate` says how it has ended, such as "node removed".  It is empty after a normal recovery.
+    """
     lasted = duration_text(max(1, (ended_at - incident.since) // SECOND) * SECOND)
     line = f"It ended at {_format_time(ended_at)}, after {lasted}"
     title = f"{fate or 'resolved'}: {incident.title}"
@@ -70,9 +73,8 @@ def message(
     """Build one message for all these notices.  `logs` has the last lines by task id."""
     blocks = []
     notices_with_logs = sum(bool(logs.get(notice.task_id)) for notice in notices)
-    log_bytes_per_notice = (_MESSAGE_BYTES - sum(map(_count_bytes, notices))) // max(
-        1, notices_with_logs
-    )
+    bytes_for_logs = _MESSAGE_BYTES - sum(map(_count_bytes, notices))
+    log_bytes_per_notice = bytes_for_logs // max(1, notices_with_logs)
     for notice in notices:
         # The title of a single notice is the message's title, so it is not repeated.
         heading = [notice.title] if len(notices) > 1 else []
@@ -80,9 +82,8 @@ def message(
         log_lines = [
             f"  {_defuse_markup(line)[:_LOG_LINE_CHARS]}" for line in logs.get(notice.task_id, ())
         ]
-        if count := _count_fitting(
-            (len(line.encode()) + 1 for line in reversed(log_lines)), log_bytes_per_notice
-        ):
+        sizes_newest_first = (len(line.encode()) + 1 for line in reversed(log_lines))
+        if count := _count_fitting(sizes_newest_first, log_bytes_per_notice):
             lines += ["Last log lines:", *log_lines[-count:]]
         blocks.append("\n".join(lines))
     more = f" (and {len(notices) - 1} more)" if len(notices) > 1 else ""

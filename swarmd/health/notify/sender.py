@@ -19,7 +19,8 @@ import requests
 from swarmd.health.notify.sending import FAILED, PARTLY
 from swarmd.linux.ca_roots import find_roots
 
-#: Apprise and requests give the cause of a failed connection only together with the whole address.
+#: Apprise and requests give the cause of a failed connection only together with the whole address,
+#: which may contain a password.  This pattern extracts the cause alone.
 _CAUSES = re.compile(
     r"Connection refused|Name or service not known|failure in name resolution|timed out"
     r"|No route to host|Network is unreachable|certificate verify failed[\w :,-]*"
@@ -34,7 +35,8 @@ _READ_TIMEOUT_S = 30.0
 #: These services read Markdown even in plain text. Apprise escapes it only if the format is set to
 #: Markdown.
 _MARKDOWN_SERVICES = ("Discord", "Guilded", "Mattermost", "Rocket.Chat", "Zulip")
-#: A service with a lower limit, such as SMS, gets the start of a message instead of many pieces.
+#: A long message is split only for a service that accepts at least this many characters at once.
+#: Any other service, such as SMS, gets a truncated message instead of many pieces.
 _PIECE_CHARS = 1000
 
 
@@ -55,7 +57,7 @@ class _FailureCollector(logging.Handler):
 def main() -> None:
     """Read the request from standard input, carry it out, and exit."""
     address, message = json.load(sys.stdin)
-    if ca_bundle := find_roots():  # else requests uses a list of its own
+    if ca_bundle := find_roots():  # by default, requests ignores the host's CA certificates
         os.environ["REQUESTS_CA_BUNDLE"] = ca_bundle
     complaints = _FailureCollector()
     logger = logging.getLogger("apprise")
@@ -67,7 +69,7 @@ def main() -> None:
         _post(address, message)
     if message is None and service is not None and _loses_password(service, address):
         _exit(FAILED, f"its login cannot be read: {_ENCODING_HINT}")
-    # Apprise only warns of a topic or a chat that it cannot use.
+    # Apprise merely logs a warning for an unusable topic or chat, so a warning fails the check.
     if service is None or (message is None and complaints.texts):
         reasons = list(complaints.texts) or ["Apprise cannot read it"]
         hints = [_ENCODING_HINT] if service is None and _LOGIN.match(address) else []
