@@ -3,7 +3,7 @@
 The input is read through `Field` objects.  Their methods `.kept()`, `.to()` and `.left_out()`
 convert nothing: they record in the import's report what became of the field (see `fields`).  A
 *step* is an instruction to the user, printed at the top of the stack file.  `inert` makes text from
-the input safe to paste into a shell.
+the input safe to paste into a shell.  `pod.main` is the service of the pod's first container.
 """
 
 import re
@@ -29,7 +29,7 @@ def expose(stack: Stack, service: Field, pods: Pods) -> None:
     selected = [pod for pod in candidates if pod.has_labels(labels)]
     reachable = [pod for pod in selected if not pod.main.is_on_host_network]
     if not reachable:
-        if not _ask_one_task(stack, service, pods):
+        if not _add_step_if_selects_one_pod(stack, service, pods):
             _leave_out(stack, service, is_on_host=bool(selected))
         return
     for pod in reachable:
@@ -44,7 +44,7 @@ def expose(stack: Stack, service: Field, pods: Pods) -> None:
                 ]
             )
     if name in pods.names and all(pod.main.name != name for pod in reachable):
-        _ask_rename(stack, name, reachable[0])
+        _add_rename_step(stack, name, reachable[0])
     service["metadata.name"].to("network aliases")
     spec["selector"].to(", ".join(f"the service {pod.main.name}" for pod in reachable))
     _translate_ports(stack, service, reachable)
@@ -66,7 +66,9 @@ def _translate_ports(stack: Stack, service: Field, reachable: Sequence[Pod]) -> 
         first_pod, target = serving[0]
         if not _withhold_if_restricted(service, port, first_pod, target):
             _publish(first_pod, target, port, kind)
-            _ask_one_backend(f"port {port['port'].count()} of {name}", [pod for pod, _ in serving])
+            _add_step_if_several_backends(
+                f"port {port['port'].count()} of {name}", [pod for pod, _ in serving]
+            )
     if addresses := spec["externalIPs"].texts():
         stack.steps.append(
             f"Publish the ports of {reachable[0].main.name} for the clients of "
@@ -74,7 +76,7 @@ def _translate_ports(stack: Stack, service: Field, reachable: Sequence[Pod]) -> 
         )
 
 
-def _ask_one_backend(entrance: str, pods: Sequence[Pod]) -> None:
+def _add_step_if_several_backends(entrance: str, pods: Sequence[Pod]) -> None:
     """Add a step if external requests went to several workloads: only the first now gets them."""
     first, *others = (pod.main.name for pod in pods)
     if others:
@@ -141,7 +143,7 @@ def separate_namespaces(stack: Stack, pods: Sequence[Pod]) -> None:
                 "or import each namespace into its own stack."
             )
         elif name in namespaces_by_service and namespaces_by_service[name] not in namespaces:
-            _ask_rename(stack, name, targets[0])
+            _add_rename_step(stack, name, targets[0])
 
 
 def _get_aliases(pod: Pod) -> list[str]:
@@ -149,7 +151,7 @@ def _get_aliases(pod: Pod) -> list[str]:
     return aliases
 
 
-def _ask_rename(stack: Stack, name: str, intended_pod: Pod) -> None:
+def _add_rename_step(stack: Stack, name: str, intended_pod: Pod) -> None:
     stack.steps.append(
         f"Rename the service {inert(name)}: clients mean {intended_pod.main.name} by that name."
     )
@@ -163,10 +165,11 @@ def is_headless(service: Field) -> bool:
     return service["spec.clusterIP"].text() == "None"
 
 
-def _ask_one_task(stack: Stack, service: Field, pods: Pods) -> bool:
+def _add_step_if_selects_one_pod(stack: Stack, service: Field, pods: Pods) -> bool:
     """Add a step if the Service selects one pod of a StatefulSet; returns whether it does."""
     labels = service["spec.selector"].pairs()
     name = service["metadata.name"].text()
+    # The pod `db-0` is number 0 of the StatefulSet `db`.
     owner, _, ordinal = labels.pop(_POD_NAME, "").rpartition("-")
     ordinal = labels.pop(_POD_INDEX, ordinal)
     if ordinal:
@@ -249,12 +252,12 @@ def _publish(pod: Pod, target: int, port: Field, kind: str) -> None:
     source = port["port" if kind == "LoadBalancer" else "nodePort"].to("a published port")
     published = source.count()
     protocol = port["protocol"].text("tcp").lower()
-    others = (
+    published_ports = (
         mapping for entry in pod.stack.services.values() for mapping in entry.body.get("ports", ())
     )
     if any(
         (mapping.get("published"), mapping["protocol"]) == (published, protocol)
-        for mapping in others
+        for mapping in published_ports
     ):
         source.left_out(f"port {published} is already published: the swarm chooses another")
         pod.stack.steps.append(

@@ -182,7 +182,8 @@ def certificate(stack: Stack, source: Field, neighbours: Neighbours) -> str:
     entries = data_of(secret) if secret else {}
     present = [entries[key] for key in ("tls.crt", "tls.key") if key in entries]
     parts = [(entry, data) for entry, data in present if data]
-    if secret is None or len(parts) <= 1:
+    has_certificate_and_key = len(parts) > 1
+    if secret is None or not has_certificate_and_key:
         source.left_out("the input lacks its certificate or key: the swarm provides a certificate")
         return ""
     name = _declare_secret(stack, secret, "tls", b"\n".join(data for _, data in parts), neighbours)

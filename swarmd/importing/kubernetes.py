@@ -2,7 +2,9 @@
 
 The input is read through `Field` objects.  Their methods `.kept()`, `.to()` and `.left_out()`
 convert nothing: they record in the import's report what became of the field (see `fields`).  A
-*step* is an instruction to the user, printed at the top of the stack file.
+*step* is an instruction to the user, printed at the top of the stack file.  `Neighbours` are the
+input's objects in one namespace.  A `Pod` is a workload under translation, and its `main` is the
+service that its first container becomes.
 """
 
 import math
@@ -139,7 +141,8 @@ def _reason_to_skip(manifest: Field, neighbours: Neighbours) -> str:
         (reference["kind"].text(), reference["name"].text())
         for reference in manifest["metadata.ownerReferences"].each()
     }
-    # `kubectl get deployments,pods` lacks the ReplicaSets between the two.
+    # The output of `kubectl get deployments,pods` lacks the ReplicaSets that own the pods.  So the
+    # Deployment's name is derived from the ReplicaSet's, which is `DEPLOYMENT-HASH`.
     owners |= {
         ("Deployment", name.rpartition("-")[0]) for kind, name in owners if kind == "ReplicaSet"
     }
@@ -179,7 +182,9 @@ def _translate_deployment(pod: Pod, spec: Field) -> None:
         pod.main.setting(deadline, settings.PROGRESS_DEADLINE, deadline.seconds())
     config = pod.main.at("deploy.update_config")
     replicas = spec["replicas"].count(1)
-    if spec["strategy.type"].to("deploy.update_config").text() == "Recreate":
+    strategy = spec["strategy.type"]
+    strategy.to("deploy.update_config")
+    if strategy.text() == "Recreate":
         config.update(order="stop-first", parallelism=0)
         return
     max_surge, max_unavailable = (
@@ -218,7 +223,8 @@ def _translate_job(pod: Pod, spec: Field) -> None:
     total = (spec["completions"] or spec["parallelism"]).count(1)
     pod.main.at("deploy").update(mode="replicated-job", replicas=total)
     spec["completions"].to("deploy.replicas; all run at the same time")
-    if spec["parallelism"].to("deploy.replicas").count(1) < total:
+    spec["parallelism"].to("deploy.replicas")
+    if spec["parallelism"].count(1) < total:
         spec["parallelism"].left_out("a stack file cannot set it: use `--max-concurrent`")
         at_once = spec["parallelism"].count(1)
         pod.stack.steps.append(
@@ -271,8 +277,8 @@ def _convert_schedule(text: str) -> tuple[str, str]:
         case [minute, hour, day, month, weekday]:
             # In Kubernetes the week ends with 6, so `1/2` does not reach Sunday.
             weekday = re.sub(r"(^|,)(\w+)/", r"\1\2-6/", weekday)
-            # If both day fields are restricted, Kubernetes needs only one to match, even one that
-            # begins with a star.
+            # If both day fields are restricted, Kubernetes needs only one of them to match.
+            # Debian's cron needs both if one begins with a star, so the star becomes a range.
             if not {day, weekday} & {"*", "*/1"}:
                 day = day.replace("*/", "1-31/")
                 weekday = weekday.replace("*/", "0-6/")
@@ -281,7 +287,8 @@ def _convert_schedule(text: str) -> tuple[str, str]:
 
 
 def _translate_suspend(pod: Pod, spec: Field) -> None:
-    if spec["suspend"].to("deploy.replicas, which is 0 for a suspended job").flag():
+    spec["suspend"].to("deploy.replicas, which is 0 for a suspended job")
+    if spec["suspend"].flag():
         pod.main.put("deploy.replicas", 0)
 
 
@@ -344,7 +351,8 @@ def _translate_metrics(pod: Pod, spec: Field) -> list[str]:
         return [f"cpu={spec['targetCPUUtilizationPercentage'].to(label).count(80)}%"]
     targets = []
     for metric in spec["metrics"].each():
-        resource = metric.to(label)["resource"] or metric["containerResource"]
+        metric.to(label)
+        resource = metric["resource"] or metric["containerResource"]
         name = resource["name"].text()
         for kind in (metric["type"], resource["target.type"], resource["container"]):
             kind.to(label)
@@ -355,7 +363,7 @@ def _translate_metrics(pod: Pod, spec: Field) -> list[str]:
         elif value:
             amount = cores(quantity(value)) if name == "cpu" else memory(value)
             targets.append(f"{name}={amount}")
-        elif name.replace("cpu", "cpus") in reserved:
+        elif name.replace("cpu", "cpus") in reserved:  # Compose's key for CPU is `cpus`
             targets.append(f"{name}={percent.count()}%")
         else:
             metric.left_out("a percentage needs resources.requests")

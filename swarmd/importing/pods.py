@@ -3,7 +3,7 @@
 The input is read through `Field` objects.  Their methods `.kept()`, `.to()` and `.left_out()`
 convert nothing: they record in the import's report what became of the field (see `fields`).  A
 *step* is an instruction to the user, printed at the top of the stack file.  `inert` makes text from
-the input safe to paste into a shell.
+the input safe to paste into a shell.  `pod.main` is the service of the pod's first container.
 """
 
 from swarmd.importing.fields import Field, Table
@@ -15,7 +15,8 @@ from swarmd.model.containers.container_options import LIVE, READY
 from swarmd.model.settings import PRIORITY, TOLERATE
 from swarmd.model.validation.validate import MIN_MEMORY
 
-#: Kubernetes never restarts a pod that is slow to get ready.  This is its default progress deadline.
+#: Kubernetes never restarts a pod that is slow to get ready.  So a health check that is made from a
+#: readiness probe gets this long start period, which is Kubernetes' default progress deadline.
 _READINESS_START_PERIOD_S = 600
 #: The kernel refuses a smaller quota, so Kubernetes raises a limit to this too.
 _MIN_CPU_LIMIT = 0.01
@@ -87,7 +88,10 @@ def translate_pod(pod: Pod) -> None:
     # Init containers run in order: each job waits for the previous one, and `main` for the last.
     wait_for_previous: dict[str, object] = {}
     for container in spec["initContainers"].each():
-        if container["restartPolicy"].to("a sidecar, which starts after the first container"):
+        # An init container with a restart policy is a native sidecar.
+        restart_policy = container["restartPolicy"]
+        restart_policy.to("a sidecar, which starts after the first container")
+        if restart_policy:
             others.append(container)
         elif job := _add_init_job(pod, container):
             job.body.update(wait_for_previous)
@@ -115,7 +119,8 @@ def _translate_network(pod: Pod) -> None:
     spec = pod.spec
     main = pod.main
     main.copy(spec, _NETWORK_FIELDS)
-    if spec["hostNetwork"].to("networks").flag():
+    spec["hostNetwork"].to("networks")
+    if spec["hostNetwork"].flag():
         pod.stack.use_host_network(main)
         if pod.mode == "replicated":  # two tasks on a node would listen on the same ports
             main.put("deploy.update_config.order", "stop-first")
@@ -165,7 +170,8 @@ def _translate_container(pod: Pod, container: Field, service: Section) -> None:
     for key, limit in service.at("deploy").get("resources", {}).get("limits", {}).items():
         service.at("deploy.resources.reservations").setdefault(key, limit)
     if gpus := container["resources.limits"].entries().get("nvidia.com/gpu"):
-        service.put("gpus", [{"count": int(quantity(gpus.to("gpus, which tasks share")))}])
+        gpus.to("gpus, which tasks share")
+        service.put("gpus", [{"count": int(quantity(gpus))}])
     pod.stack.ask_grants(service)
     variables = ContainerVariables(pod, container, service)
     for key, target in (("command", "entrypoint"), ("args", "command")):
@@ -237,7 +243,7 @@ def _translate_health_check(
         if probe and (test := _build_health_test(pod, probe, variables)):
             break
     else:
-        service.put("healthcheck.disable", value=True)  # Kubernetes ignores the image's own
+        service.put("healthcheck.disable", value=True)  # Kubernetes ignores the image's check
         return
     start = _read_start_period_s(container, probe, "healthcheck.start_period")
     if key == "readinessProbe":

@@ -31,7 +31,8 @@ _HASH_LENGTH = 6
 #: The prefix of the variables that are taken from the deploying shell. It keeps the input from
 #: choosing which of the user's variables a container gets.
 _SHELL_PREFIX = "IMPORTED_"
-#: A template that expands to nothing.  `stack deploy` fills an empty variable from its shell.
+#: A template that expands to nothing.  It stands for the value of an empty variable, because
+#: `stack deploy` would fill a really empty one from its shell.
 EMPTY = '{{""}}'
 
 
@@ -44,7 +45,7 @@ class ShellVariable:
 
 @dataclass(frozen=True)
 class Target:
-    """What an HTTP or TCP check asks for."""
+    """The scheme, port, path and headers of an HTTP or TCP health check."""
 
     scheme: str
     #: The port is 0 if the container does not declare it.
@@ -107,7 +108,7 @@ class Section:
         source.to(f"the label {label}")
 
     def probe(self, source: Field, label: str, target: "Target", **options: object) -> None:
-        """Translate a field to a probe, or leave it out if a manager would refuse that."""
+        """Translate a field to a probe label, or leave it out if a manager would refuse it."""
         url = f"{target.scheme}://:{target.port}"
         if target.scheme != "tcp":
             url += quote(target.absolute_path, punctuation)
@@ -116,7 +117,7 @@ class Section:
         text = shlex.join([url, *settings, *headers])
         try:
             with_label(NO_OPTIONS, label, text)
-        except InvalidArgumentError:  # its text quotes the input
+        except InvalidArgumentError:  # not shown, because its message quotes the input
             why = "its protocol, path, headers or times are not valid for a probe"
             source.left_out(why if target.port else "its port is not declared")
         else:
@@ -217,10 +218,13 @@ class Stack:
     #: volume in the old system.  It reveals when two volumes would get the same key.
     _volumes: dict[str, tuple[str, ...]] = field(default_factory=dict)
     #: For each variable of the deploying shell, where its value was in the old system.
-    _asked: dict[str, str] = field(default_factory=dict)
+    _shell_variable_origins: dict[str, str] = field(default_factory=dict)
 
     def service(self, source: Field, name: str, *, is_derived: bool = True) -> Section:
-        """Add a service, and shorten a derived name.  Raises InvalidArgumentError if it is taken."""
+        """Add a service.  Raises InvalidArgumentError if its name is taken.
+
+        With `is_derived`, a name that is too long is shortened, and ends in a hash.
+        """
         if not (name := slug(name)):
             raise source.error("has no Latin letter or digit, which a service needs: rename it")
         if is_derived and len(name) > _SERVICE_NAME_LENGTH:
@@ -259,7 +263,8 @@ class Stack:
     def ask_variable(self, service: Section, name: str, source: Field, origin: str) -> None:
         """Take a variable from the deploying shell.  `origin` says where its value was."""
         shell_name = _shell_name(_SHELL_PREFIX + name)
-        while self._asked.setdefault(shell_name, origin) != origin:
+        # Lengthen the name while it already stands for a value from another origin.
+        while self._shell_variable_origins.setdefault(shell_name, origin) != origin:
             shell_name = _shell_name(f"{shell_name}_{service.name}".upper())
         service.at("environment")[name] = ShellVariable(shell_name)
         source.to("environment; the value comes from the shell that deploys")
@@ -277,7 +282,7 @@ class Stack:
     def volume(self, *words: str, namespace: str = "") -> str:
         """Declare the volume that the words identify, and return its key.
 
-        Different volumes can have similar names.  Then the later ones get a hash.
+        If a different volume has that key already, a hash is appended to the key.
         """
         key = slug("-".join(words)) or "volume"
         identity = (namespace, *words)

@@ -36,6 +36,7 @@ def _find_volume(pod: Pod, mount: Field) -> Field:
 
 
 def _has_files(volume: Field) -> bool:
+    """Return whether the volume is a ConfigMap, a Secret or a projected volume."""
     return any(volume[key] for key in (*_PAYLOADS, "projected"))
 
 

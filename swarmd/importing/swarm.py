@@ -79,17 +79,18 @@ def _read_ulimits(source: Field) -> dict[str, object]:
     }
 
 
-def _unchanged(**paths: str) -> Table:
+def _copied_fields(**paths: str) -> Table:
     """Return a table of fields that keep their values, from `ApiName="compose_path"` pairs."""
     return {key: (path, _read_value) for key, path in paths.items()}
 
 
 def _nest_table(source: str, target: str, table: Table) -> Table:
+    """Prefix the table's paths in the input with `source`, and those in the stack with `target`."""
     return {f"{source}.{key}": (f"{target}.{path}", read) for key, (path, read) in table.items()}
 
 
 _UPDATE: Table = {
-    **_unchanged(Parallelism="parallelism", FailureAction="failure_action", Order="order"),
+    **_copied_fields(Parallelism="parallelism", FailureAction="failure_action", Order="order"),
     "MaxFailureRatio": ("max_failure_ratio", _read_value),
     "Delay": ("delay", _read_duration),
     "Monitor": ("monitor", _read_duration),
@@ -110,7 +111,7 @@ _SERVICE: Table = {
 _TASK: Table = {
     **_nest_table("Resources.Limits", "deploy.resources.limits", _RESOURCES),
     **_nest_table("Resources.Reservations", "deploy.resources.reservations", _RESOURCES),
-    **_nest_table("LogDriver", "logging", _unchanged(Name="driver", Options="options")),
+    **_nest_table("LogDriver", "logging", _copied_fields(Name="driver", Options="options")),
     "RestartPolicy.Condition": ("deploy.restart_policy.condition", _read_value),
     "RestartPolicy.MaxAttempts": ("deploy.restart_policy.max_attempts", _read_value),
     "RestartPolicy.Delay": ("deploy.restart_policy.delay", _read_duration),
@@ -118,13 +119,15 @@ _TASK: Table = {
     "Placement.MaxReplicas": ("deploy.placement.max_replicas_per_node", _read_value),
 }
 _CONTAINER: Table = {
-    **_unchanged(Image="image", Command="entrypoint", Args="command"),
+    **_copied_fields(Image="image", Command="entrypoint", Args="command"),
     "Env": ("environment", _read_environment),
-    **_unchanged(Hostname="hostname", Dir="working_dir", User="user", Groups="group_add"),
-    **_unchanged(Init="init", StopSignal="stop_signal", TTY="tty", OpenStdin="stdin_open"),
-    **_unchanged(ReadOnly="read_only", Isolation="isolation", Sysctls="sysctls"),
-    **_unchanged(CapabilityAdd="cap_add", CapabilityDrop="cap_drop", OomScoreAdj="oom_score_adj"),
-    **_nest_table("Healthcheck", "healthcheck", _unchanged(Test="test", Retries="retries")),
+    **_copied_fields(Hostname="hostname", Dir="working_dir", User="user", Groups="group_add"),
+    **_copied_fields(Init="init", StopSignal="stop_signal", TTY="tty", OpenStdin="stdin_open"),
+    **_copied_fields(ReadOnly="read_only", Isolation="isolation", Sysctls="sysctls"),
+    **_copied_fields(
+        CapabilityAdd="cap_add", CapabilityDrop="cap_drop", OomScoreAdj="oom_score_adj"
+    ),
+    **_nest_table("Healthcheck", "healthcheck", _copied_fields(Test="test", Retries="retries")),
     "Healthcheck.Interval": ("healthcheck.interval", _read_duration),
     "Healthcheck.Timeout": ("healthcheck.timeout", _read_duration),
     "Healthcheck.StartPeriod": ("healthcheck.start_period", _read_duration),
@@ -138,9 +141,9 @@ _CONTAINER: Table = {
     "Ulimits": ("ulimits", _read_ulimits),
 }
 _MOUNT: Table = {
-    **_unchanged(Type="type", Source="source", Target="target", ReadOnly="read_only"),
-    **_nest_table("VolumeOptions", "volume", _unchanged(NoCopy="nocopy", Subpath="subpath")),
-    **_nest_table("TmpfsOptions", "tmpfs", _unchanged(SizeBytes="size", Mode="mode")),
+    **_copied_fields(Type="type", Source="source", Target="target", ReadOnly="read_only"),
+    **_nest_table("VolumeOptions", "volume", _copied_fields(NoCopy="nocopy", Subpath="subpath")),
+    **_nest_table("TmpfsOptions", "tmpfs", _copied_fields(SizeBytes="size", Mode="mode")),
     "BindOptions.Propagation": ("bind.propagation", _read_value),
     "BindOptions.CreateMountpoint": ("bind.create_host_path", _read_value),
 }
@@ -151,7 +154,7 @@ _VOLUME: Table = {
     "VolumeOptions.DriverConfig.Options": ("driver_opts", _read_value),
 }
 _NETWORK: Table = {
-    **_unchanged(Name="name", Driver="driver", Internal="internal", Attachable="attachable"),
+    **_copied_fields(Name="name", Driver="driver", Internal="internal", Attachable="attachable"),
     "EnableIPv6": ("enable_ipv6", _read_value),
     "Options": ("driver_opts", _read_network_options),
     "Labels": ("labels", _read_labels),
@@ -161,10 +164,10 @@ _CONFIG: Table = {
     "Labels": ("labels", _read_labels),
     "Templating.Name": ("template_driver", _read_value),
 }
-_PORT = _unchanged(
+_PORT = _copied_fields(
     TargetPort="target", PublishedPort="published", Protocol="protocol", PublishMode="mode"
 )
-_FILE = _unchanged(Name="target", UID="uid", GID="gid", Mode="mode")
+_FILE = _copied_fields(Name="target", UID="uid", GID="gid", Mode="mode")
 #: What the report says of a field that went into a step's command, and not into the stack.
 _REPORTED_AS_STEP = "a step at the top"
 _SCRIPT_HEAD = """\
@@ -240,8 +243,8 @@ def _build_network_command(source: Field) -> str:
     words = ["-d", driver, *(() if driver == "overlay" else ("--scope", "swarm"))]
     switches = {"Internal": "--internal", "Attachable": "--attachable", "EnableIPv6": "--ipv6"}
     words += [flag for key, flag in switches.items() if source[key].to(_REPORTED_AS_STEP).flag()]
-    if template := source["ConfigFrom.Network"].to(_REPORTED_AS_STEP).text():
-        words += ["--config-from", template]
+    if config_network := source["ConfigFrom.Network"].to(_REPORTED_AS_STEP).text():
+        words += ["--config-from", config_network]
     else:
         words += [f"--opt={k}={v}" for k, v in _read_network_options(source["Options"]).items()]
     words += [f"--label={key}={value}" for key, value in _read_labels(source["Labels"]).items()]
@@ -272,7 +275,7 @@ class _SwarmImporter:
             for node in lists["nodes"]
         }
         self._containers = index_containers(lists.get("containers"))
-        #: the services of which the engine shows no container
+        #: the services that have no container on the engine from which the import reads
         self._hidden_services: list[str] = []
 
     def _add_to_report(self, kind: str, spec: Mapping[str, Any]) -> Field:
@@ -307,9 +310,8 @@ class _SwarmImporter:
             body = Section().copy(port, _PORT).body | _find_assigned_port(port.value, record)
             bindings = from_label([port.value], labels) if PUBLISH_ON in labels else [{}]
             for binding in bindings:
-                service.add(
-                    "ports", body | ({"host_ip": binding[HOST_IP]} if HOST_IP in binding else {})
-                )
+                address = {"host_ip": binding[HOST_IP]} if HOST_IP in binding else {}
+                service.add("ports", body | address)
         labels.pop(PUBLISH_ON, None)
         for attachment in (task["Networks"] or spec["Networks"]).each():
             self._attach(service, attachment)
@@ -331,7 +333,7 @@ class _SwarmImporter:
             service.add("deploy.placement.preferences", {"spread": spread})
         for entry in task["Resources.Reservations.GenericResources"].each():
             if unit := entry["DiscreteResourceSpec"]:
-                body = Section().copy(unit, _unchanged(Kind="kind", Value="value")).body
+                body = Section().copy(unit, _copied_fields(Kind="kind", Value="value")).body
                 path = "deploy.resources.reservations.generic_resources"
                 service.add(path, {"discrete_resource_spec": body})
 
@@ -347,7 +349,7 @@ class _SwarmImporter:
             raise attachment["Target"].error("names a network that the swarm does not have")
         name = network["Name"]
         declared = self._stack.top.at("networks")
-        options = Section().copy(attachment, _unchanged(DriverOpts="driver_opts"))
+        options = Section().copy(attachment, _copied_fields(DriverOpts="driver_opts"))
         for alias in attachment["Aliases"].kept("aliases").texts():
             if alias != service.name:
                 options.add("aliases", alias)
@@ -365,7 +367,7 @@ class _SwarmImporter:
             self._stack.steps.append(_build_network_command(source))
 
     def _is_deployed_elsewhere(self, spec: Field) -> bool:
-        """Whether another stack creates the object.  If so, a step puts that stack first."""
+        """Whether another stack creates the object.  If so, add a step to deploy that stack first."""
         owner = _stack_of(spec.value)
         stacks = {_stack_of(service["Spec"]) for service in self._lists["services"]} - {""}
         if self._is_own(spec.value) or owner not in stacks:
@@ -410,6 +412,7 @@ class _SwarmImporter:
             if anonymous:
                 volume["name"] = anonymous
                 key = slug(service.name + mount["Target"].text())
+            # Declare the volume.  If a different volume has this key already, lengthen the key.
             while self._stack.top.at("volumes").setdefault(key, volume) != volume:
                 key += "_"
             body["source"] = key
@@ -419,7 +422,7 @@ class _SwarmImporter:
         service.add("volumes", body)
 
     def _pin_to_host(self, service: Section, source: Field, data: ServiceData) -> None:
-        """Keep a service on the host of its volume, which the new scheduler does not know."""
+        """Constrain a service to its volume's host, since the new swarm does not know the host."""
         if host := data.choose_host():
             service.add("deploy.placement.constraints", f"node.hostname == {host}")
             source.to(f"the same volume, and a constraint to {host}, where its last task was")
