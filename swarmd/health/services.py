@@ -169,7 +169,7 @@ class Examiner:
         )
 
     def _is_moving(self, service: Service) -> bool:
-        """Whether the service was just stopped to move its data, and the move's node is not down."""
+        """Whether the service was just stopped for a move, and the move's node is not down."""
         return any(
             self._now - move.since < (_START_TIME if move.has_ended else _MAX_MOVE_PHASE_TIME)
             for move in self._view.operations().values()

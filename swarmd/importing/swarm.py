@@ -367,7 +367,7 @@ class _SwarmImporter:
             self._stack.steps.append(_build_network_command(source))
 
     def _is_deployed_elsewhere(self, spec: Field) -> bool:
-        """Whether another stack creates the object.  If so, add a step to deploy that stack first."""
+        """Whether another stack creates the object.  If so, add a step to deploy that one first."""
         owner = _stack_of(spec.value)
         stacks = {_stack_of(service["Spec"]) for service in self._lists["services"]} - {""}
         if self._is_own(spec.value) or owner not in stacks:

@@ -247,7 +247,7 @@ class Swarm:
         return NextStep(purpose, args, loss, loses_data=True, needs_administrator=True)
 
     def find_named(self, hostname: str) -> list[str]:
-        """Return the ids of the nodes with this hostname.  Down nodes count only if all are down."""
+        """Return the ids of the nodes with this hostname.  Down ones count only if all are down."""
         hostnames = self._map_hostnames()
         named = [key for key, name in hostnames.items() if name.lower() == hostname.lower()]
         if len(named) <= 1:
