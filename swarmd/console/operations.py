@@ -71,11 +71,18 @@ async def apply(client: Client, user: User, change: SlotChange) -> None:
 
 
 async def plan_cancellation(client: Client, _user: User, cancellation: Cancellation) -> Json:
-    """Return an empty plan.  Raises HttpError if the operation has ended."""
+    """Return a plan that says what becomes of the slot.  Raises HttpError if the operation has ended."""
     for operation in (await list_slots(client))["Operations"]:
         if operation["ID"] == cancellation.id and operation["Phase"] not in ("done", "failed"):
-            return {"differences": [], "notes": ""}
+            return {"differences": [], "notes": "", "text": _describe_cancellation(operation)}
     raise HttpError(409, "This operation has already ended. Close this dialog to see how.")
+
+
+def _describe_cancellation(operation: Json) -> str:
+    slot = operation["Slot"]
+    if operation["Phase"] == "switching" and operation["Source"] == operation["Node"]:
+        return f"Some volumes may be switched already, so {slot} may go on with a mix of old and new data."
+    return f"{slot} goes on with the data that it had."
 
 
 async def cancel(client: Client, user: User, cancellation: Cancellation) -> None:

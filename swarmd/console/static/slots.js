@@ -89,7 +89,7 @@ const RestoreButton = (props) => html`<${SlotButton} ...${props} verb="Restore" 
 
 const CancelButton = ({ operation }) => html`<${ChangeButton} kind="link" label="Stop the ${operation.Action}" verb="Stop it"
   title="Stop the ${operation.Title}" endpoint="/api/cancel" build=${() => ({ id: operation.ID })}
-  effect="${operation.Slot} goes on with the data that it had." />`;
+  effect=${(plan) => plan.text} />`;
 
 /** The button for a problem that is a slot's failed or overdue backup; otherwise nothing. */
 export function offerBackup(swarm, may, problem) {

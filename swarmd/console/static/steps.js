@@ -1,5 +1,5 @@
 // The next steps of a problem: a button where the console can do what the command does, and else the command to copy.
-import { Action, ChangeButton } from "./plan.js";
+import { Action, ChangeButton, withCode } from "./plan.js";
 import { offerMove, offerRestore } from "./slots.js";
 import { href, html, inLocalTime, useState } from "./ui.js";
 
@@ -54,7 +54,7 @@ function Step({ swarm, may, stack, step }) {
   const service = offer && swarm.services.find(({ name }) => name === step.args[3].split(".")[0]);
   const button = service ? offer({ swarm, may, service, step }) : offerActivation({ swarm, may, step });
   return html`<div class="step" role="listitem">
-    <span>${inLocalTime(step.text)}${step.command ? ":" : "."}</span>
+    <span>${withCode(inLocalTime(step.text))}${step.command ? ":" : "."}</span>
     ${button || (step.command && html`<${Command} text=${step.line} />`)}
     ${/^correct the constraint/i.test(step.text) && html`<${FilesLink} ...${{ may, stack }} />`}
     ${step.then && html`<${Steps} ...${{ swarm, may, stack }} steps=${step.then} />`}

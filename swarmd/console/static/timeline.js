@@ -27,7 +27,7 @@ function Progress({ update, tasks }) {
   const share = newest.length ? `${done} of ${newest.length} up to date` : "no task runs";
   return html`<section class="card">
     <div class="row">
-      <h2 class="grow sentence">${update.Message}</h2>
+      <h2 class="grow sentence">${withCode(update.Message ?? "")}</h2>
       <span class="muted">${share} · started ${time(update.StartedAt)}</span>
     </div>
     ${update.Trial && html`<p class="sentence">${update.Trial}</p>`}

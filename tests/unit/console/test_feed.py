@@ -5,7 +5,8 @@ from collections.abc import AsyncIterator
 import msgspec
 import pytest
 
-from swarmd.console import logs, server
+from swarmd.api.message import Request, Response
+from swarmd.console import feed, logs, server
 from swarmd.console.client import Client
 from swarmd.console.logs import Decoder
 from swarmd.console.mirror import Mirror
@@ -61,6 +62,30 @@ async def test_a_node_that_is_no_manager_says_so_until_it_is(daemon: Daemon, pag
         assert "not a swarm manager" in (await stream.receive_json())["error"]
         daemon.cluster.said = manager
         message = await stream.receive_json()
+    assert (message["error"], list(message["tables"]["nodes"])) == ("", ["n1"])
+
+
+async def test_a_page_says_what_to_do_until_a_leader_answers(
+    daemon: Daemon, page: Page, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    has_leader = asyncio.Event()
+    answer = daemon._answer
+
+    async def answer_with_leader(name: str, request: Request) -> Response:
+        await has_leader.wait()
+        return await answer(name, request)
+
+    monkeypatch.setattr(daemon, "_answer", answer_with_leader)
+    monkeypatch.setattr(feed, "_LEADER_TIMEOUT_S", 0.01)
+    async with page.stream("/state") as stream:
+        try:
+            error = (await stream.receive_json())["error"]
+        finally:
+            monkeypatch.setattr(feed, "_LEADER_TIMEOUT_S", 60)
+            has_leader.set()
+        message = await stream.receive_json()
+    assert error.startswith("No leader answers. More than half of the managers must be up")
+    assert '"swarmd status" names them' in error
     assert (message["error"], list(message["tables"]["nodes"])) == ("", ["n1"])
 
 

@@ -77,6 +77,18 @@ async def test_only_an_open_operation_is_cancelled(daemon: Daemon, page: Page) -
     assert await page.status("/api/cancel/apply", {"id": move.record.run}) == 409
 
 
+@pytest.mark.parametrize(
+    ("phase", "text"),
+    [(Phase.ONLINE, "db.1 goes on with the data that it had."), (Phase.SWITCHING, "a mix of old")],
+)
+async def test_a_cancellation_says_what_becomes_of_the_data(
+    daemon: Daemon, page: Page, phase: Phase, text: str
+) -> None:
+    restore = operation(Action.RESTORE, phase, daemon.cluster.now, source="n1")
+    await daemon.cluster.commit(restore)
+    assert text in (await page.ok("/api/cancel/plan", {"id": restore.record.run}))["text"]
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("is_limited", [False, True])
 async def test_neither_an_operator_nor_another_stacks_user_touches_the_data(
