@@ -145,7 +145,8 @@ async def list_operations(call: Call) -> Response:
                 text for operation, text in problems(view, now) if is_seen(operation.service)
             ],
             **({"Mirrors": mirrors} if mirrors else {}),
-            **({"Unsaved": unsaved, "HasRepository": bool(location_of(view))} if unsaved else {}),
+            "HasRepository": bool(location_of(view)),
+            **({"Unsaved": unsaved} if unsaved else {}),
             **({"EarlierBackups": earlier} if earlier else {}),
         }
     )

@@ -27,7 +27,6 @@ from swarmd.client.polling import poll, retry
 from swarmd.errors import ErrorCode, InvalidArgumentError, PreconditionError, SwarmError
 from swarmd.lib.advice import Advice, NextStep, chain_steps, format_step, name_administrator
 from swarmd.lib.printable import in_values, one_line
-from swarmd.model.settings import BACKUP_TO
 from swarmd.model.storage.saves import needs_person
 from swarmd.model.storage.volumes import NO_PLACE_FOR_BACKUPS, SHARED_HOME
 from swarmd.model.storage.writers import advise_removing_containers
@@ -264,8 +263,8 @@ def _request_best_copy(client: Client, slot: str, mirror: Json | None, at: str, 
 
 
 def _has_repository(client: Client) -> bool:
-    labels = client.get("/swarm")["Spec"].get("Labels") or {}
-    return bool(labels.get(BACKUP_TO))
+    """Return False only if the manager says that the swarm has none.  An older one may not say."""
+    return bool(client.get(OPERATIONS).get("HasRepository", True))
 
 
 def _choose_lost_backup(client: Client, slot: str, at: str) -> Json:
