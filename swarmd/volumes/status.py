@@ -5,6 +5,7 @@ from collections.abc import Iterator
 
 import msgspec
 
+from swarmd.dispatcher.scheduler.data_steps import advise_taking_backup
 from swarmd.errors import PreconditionError
 from swarmd.lib.golang import duration_text, size_text
 from swarmd.model.base import docker_name
@@ -173,7 +174,7 @@ def shown(view: View, operation: Operation) -> ShownOperation:
         slot=operation.subject if operation.service else "",
         phase=operation.phase,
         since=rfc3339(operation.since),
-        text=status_text(operation),
+        text=status_text(drop_followed_advice(view, operation)),
         source=source.hostname if source else "",
         node=node.hostname if node else "",
         volumes=tuple(volume.name for volume in operation.volumes),
@@ -187,6 +188,24 @@ def shown(view: View, operation: Operation) -> ShownOperation:
         source_id=_get_id_if_ambiguous(view, source),
         target_id=_get_id_if_ambiguous(view, node),
     )
+
+
+def drop_followed_advice(view: View, operation: Operation) -> Operation:
+    """Return the operation without its failure's advice to restore the slot, if that was done since.
+
+    A failure is stored as text.  A second restore would lose what the slot wrote after the first.
+    """
+    restore = view.operations().get(operation_id(operation.service, operation.slot, Action.RESTORE))
+    if operation.phase is not Phase.FAILED or restore is None:
+        return operation
+    if restore.phase is not Phase.DONE or restore.since <= operation.since:
+        return operation
+    purpose = advise_taking_backup(operation.subject).purpose
+    cause, advice, _ = operation.problem.partition(f". To {purpose}")
+    if not advice:
+        return operation
+    problem = f"{cause}. {operation.subject} has been restored since"
+    return msgspec.structs.replace(operation, problem=problem)
 
 
 def status_text(operation: Operation) -> str:
@@ -240,7 +259,8 @@ def overdue(operation: Operation, now: Timestamp) -> int:
 
 def problems(view: View, now: Timestamp) -> Iterator[tuple[Operation, str]]:
     """Yield each scheduled operation that has failed or is overdue, with a sentence that says so."""
-    for operation in scheduled(view):
+    for stored in scheduled(view):
+        operation = drop_followed_advice(view, stored)
         if not operation.has_ended and (late := overdue(operation, now) // _MINUTE * _MINUTE):
             yield (
                 operation,

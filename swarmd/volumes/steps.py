@@ -341,9 +341,10 @@ class Step:
                     "the newest backup then lacks that data",
                     loses_data=True,
                 )
-                raise PreconditionError(cause).with_steps(
-                    advise_taking_backup(backup.subject), accept
-                )
+                # The history keeps these words, so they are also read after a restore.
+                restore = advise_taking_backup(backup.subject)
+                restore = restore._replace(purpose=f"{restore.purpose}, unless that was done since")
+                raise PreconditionError(cause).with_steps(restore, accept)
         return tuple(volume.path for volume in volumes), filled
 
     async def _prune(self, repository: Repository, order: Order) -> None:

@@ -36,6 +36,7 @@ from swarmd.volumes.recovery import (
 )
 from swarmd.volumes.repository import last_good, location_of
 from swarmd.volumes.slots import has_new_home, list_read_only_volumes
+from swarmd.volumes.status import drop_followed_advice
 
 _ACTION_TEXTS = {Action.MOVE: "moving the data", Action.BACKUP: "making a backup"}
 _REBUILD = NextStep(
@@ -245,7 +246,8 @@ def _list_home_exposures(view: View, home: Home, state: HomeStatus) -> Iterator[
     labels = view.spec(home.owner).labels
     backup = view.operations().get(operation_id(home.owner.name, home.slot, Action.BACKUP))
     if backup and backup.failure:
-        yield f"The last backup of {state.title} has failed: {backup.failure.rstrip('.')}."
+        failure = drop_followed_advice(view, backup).failure
+        yield f"The last backup of {state.title} has failed: {failure.rstrip('.')}."
     for name in list_read_only_volumes(view, home.owner):
         yield f"Volume {name} has no copy, because it is only mounted read-only."
     if labels.get(MIRROR) and _lacks_second_host(view, home):

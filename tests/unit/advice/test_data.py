@@ -1,14 +1,23 @@
 """Advice about nodes and volumes never starts the database without its row."""
 
+import json
 import re
+import shlex
+from functools import partial
 
 import pytest
 
+from swarmd.api.access.roles import check_role
+from swarmd.api.message import Request, Response
 from swarmd.cli.commands.hosts.turns import stranded
 from swarmd.cli.commands.swarm.ca import rotation_lines
 from swarmd.client.http import Client
 from swarmd.client.operations import OPERATIONS
+from swarmd.errors import PreconditionError
+from swarmd.model.names import NAMESPACE_LABEL
+from swarmd.model.user import Caller, Rights, UserRole
 from swarmd.sim.world import Machine
+from tests import advice as terminal
 from tests.advice import find_commands
 from tests.house.tree import PRODUCT
 from tests.unit.advice.conftest import DATA, Site
@@ -235,4 +244,57 @@ def test_a_lost_slot_in_a_swarm_without_backups_waits_for_its_host(site: Site) -
     assert "Start the host that has its data" in refusal
     assert "--backup-to" not in refusal
     site.start(second)
+    site.check(first, 1)
+
+
+@pytest.mark.parametrize("has_repository", [False, True])
+def test_a_limited_user_learns_why_a_lost_slot_is_not_restored(
+    site: Site, monkeypatch: pytest.MonkeyPatch, has_repository: bool
+) -> None:
+    first, second, _ = site.form(1, f"--sticky --label {NAMESPACE_LABEL}=shop")
+    if has_repository:
+        site.back_up_volume()
+
+        def refuse(*_args: object) -> None:
+            raise PreconditionError("the password is gone")
+
+        monkeypatch.setattr("swarmd.volumes.repository.credentials_in", refuse)
+    site.lose(second)
+    caller = Caller(name="ci", rights=Rights(role=UserRole.DEPLOY, stacks=("shop",)))
+    handle = terminal._handle
+
+    async def handle_if_allowed(machine: Machine, route: str, request: Request) -> Response:
+        check_role(route, request)
+        return await handle(machine, route, request)
+
+    monkeypatch.setattr(terminal, "Request", partial(Request, caller=caller))
+    monkeypatch.setattr(terminal, "_handle", handle_if_allowed)
+    refusal = site.user.refused(first, "swarmd volume restore --lost")
+    assert ("the password is gone" in refusal) == has_repository, refusal
+    assert ("the swarm has no place for backups" in refusal) != has_repository, refusal
+    assert "--backup-to" not in refusal
+
+
+def test_a_failed_backup_advises_no_second_restore(site: Site) -> None:
+    first, second, _ = site.form(1)
+    site.back_up_volume()
+    site.user.ok(first, "swarmd service update -d --label-add swarmd.backup=@daily db")
+    site.user.wait(10)
+    restore = "swarmd volume restore db.1"
+    reports = ("swarmd status --json", "swarmd volume ps", "swarmd service explain db")
+    for _ in range(2):  # an earlier restore must not hide the advice of a later failure
+        second.engine.directories[DATA] = ()
+        site.user.refused(first, "swarmd volume backup db")
+        for report in reports:
+            assert restore in site.user.run(first, report).out, report
+        site.user.ok(first, restore)
+        for report in reports:
+            text = site.user.run(first, report).out
+            assert "had files at the last backup. db.1 has been restored since" in text, report
+            assert restore not in text, report
+            assert "--allow-empty" not in text, report
+        assert "unless that was done since" in site.user.ok(first, "swarmd history")
+    (problem,) = json.loads(site.user.run(first, "swarmd status --json").out)
+    site.user.ok(first, shlex.join(problem["Steps"][0]["Args"]))
+    assert json.loads(site.user.ok(first, "swarmd status --json")) == []
     site.check(first, 1)
