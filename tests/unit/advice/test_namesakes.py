@@ -60,6 +60,25 @@ def test_the_guide_spares_a_host_that_was_installed_anew(site: Site) -> None:
     site.check(first, managers=3)
 
 
+@pytest.mark.parametrize(("role", "verbs"), [("worker", ["rm"]), ("manager", ["demote", "rm"])])
+def test_status_advises_removing_the_former_node_of_a_host(
+    site: Site, role: str, verbs: list[str]
+) -> None:
+    managers = 3 if role == "manager" else 1
+    first, _, third = site.form(managers)
+    former = reinstall(site, third, role)
+    for verb in verbs:
+        problems = json.loads(site.user.run(first, "swarmd status --json").out)
+        (outage,) = (problem for problem in problems if problem["Title"] == "h3 is down")
+        assert "Another node has its name" in outage["Verdict"]
+        assert [step["Args"] for step in outage["Steps"]] == [["swarmd", "node", verb, former]]
+        site.user.ok(first, f"swarmd node {verb} {former}")
+        site.user.wait(5)
+    assert json.loads(site.user.ok(first, "swarmd status --json")) == []
+    assert third.node_id in read_specs(site)
+    site.check(first, managers)
+
+
 def test_nothing_is_taken_from_a_node_by_a_shared_name(site: Site) -> None:
     first, _, third = site.form(managers=1)
     former = reinstall(site, third)

@@ -119,6 +119,32 @@ def test_existing_data_enters_the_pool_by_one_stop_and_leaves_it_again(
         assert not story.list_pool(machine, "live") | story.list_pool(machine, "snapshots")
 
 
+@given(labels={})
+def test_a_second_move_into_the_pool_is_delayed_and_can_be_made_at_once(story: MirrorStory) -> None:
+    story.run(f"{UPDATE} --force db")  # or the next update would add the command's defaults
+    story.user.wait(20)
+    story.write("row")
+    story.run(f"{UPDATE} --mirror 10s db")
+    story.await_copy(story.other)
+    story.run("swarmd volume backup db")
+    story.run(f"{UPDATE} --force db")  # its task's own spec now has the label
+    story.user.wait(20)
+    story.run(f"{UPDATE} --label-rm swarmd.mirror db")
+    story.run("swarmd volume restore db")  # into new volumes, outside the pool
+    story.run(f"{UPDATE} --mirror 10s db")
+    story.user.wait(120)
+    assert not story.home.engine.locate("data-1").startswith(POOL_PATH)
+    problems = story.read_problems()
+    assert "its volumes have to move into the pool again" in problems
+    assert "wait" not in problems.lower()
+    assert find_commands(problems) == ["swarmd volume move db.1 h2"]
+    story.user.follow(story.scene.managers[0], problems)
+    story.await_copy(story.other)
+    assert story.read_problems() == ""
+    assert story.home.engine.locate("data-1").startswith(POOL_PATH)
+    assert "row" in story.scene.writes(story.home)
+
+
 def test_a_move_sends_only_differences_and_a_backup_stops_nothing(story: MirrorStory) -> None:
     story.write("row")
     story.await_copy(story.other)
