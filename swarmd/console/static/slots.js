@@ -91,7 +91,7 @@ const CancelButton = ({ operation }) => html`<${ChangeButton} kind="link" label=
   title="Stop the ${operation.Title}" endpoint="/api/cancel" build=${() => ({ id: operation.ID })}
   effect=${(plan) => plan.text} />`;
 
-/** The button for a problem that is a slot's failed or overdue backup; otherwise nothing. */
+/** The button for a slot's failed or overdue backup; otherwise nothing. */
 export function offerBackup(swarm, may, problem) {
   const [, name] = problem.key.match(/^backup\/(.+\.\d+)\/backup$/) ?? [];
   const service = name && findService(swarm, name);
