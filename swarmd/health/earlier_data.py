@@ -21,7 +21,8 @@ from swarmd.ports import Timestamp
 from swarmd.stacks.content import revisions
 from swarmd.store.view import View
 from swarmd.store.volume_records import find_current_node, list_kept_names
-from swarmd.volumes.recovery import find_earlier_backup, is_readable
+from swarmd.volumes.former_names import is_readable
+from swarmd.volumes.recovery import find_earlier_backup
 from swarmd.volumes.repository import location_of
 from swarmd.volumes.slots import bound_slots
 from swarmd.wire.times import rfc3339

@@ -11,7 +11,6 @@ from swarmd.health.hosts import node_key
 from swarmd.health.problem import CERTAIN, DAY, SLOW, Problem, Topic, of_service
 from swarmd.lib.advice import NextStep
 from swarmd.lib.printable import quote_word
-from swarmd.model.deployment.project import is_compose
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.node import Node
 from swarmd.model.receiver import Severity
@@ -19,17 +18,18 @@ from swarmd.model.service import Service
 from swarmd.model.settings import BACKUP
 from swarmd.model.storage.credentials import LASTING_KEYS, format_key_command, is_key_refusal
 from swarmd.model.storage.operation import Action, Operation
-from swarmd.model.storage.protection import is_protected
 from swarmd.ports import Crypto, Timestamp
 from swarmd.routes.dns_settings import find_refusals
 from swarmd.routes.report import certified
 from swarmd.routes.table import all_routes
 from swarmd.store.losses import find_last_backup
+from swarmd.store.shared_volumes import list_outsiders
 from swarmd.store.view import View
 from swarmd.volumes import status
+from swarmd.volumes.former_names import is_readable
 from swarmd.volumes.lookups import homes_of, sharers
-from swarmd.volumes.protection.homes import group_by_data, list_placed_tasks, list_stack_services
-from swarmd.volumes.recovery import Disaster, find_earlier_backup, forecast_recovery, is_readable
+from swarmd.volumes.protection.homes import list_placed_tasks
+from swarmd.volumes.recovery import Disaster, find_earlier_backup, forecast_recovery
 from swarmd.volumes.repository import (
     describe_repository_failure,
     find_repository_failures,
@@ -118,23 +118,13 @@ def _advise_backup(view: View, subject: str, purpose: str, now: Timestamp) -> Se
 
 
 def _advise_sharing_home(view: View, service: Service, slot: int, home: Node) -> NextStep | None:
-    """Return the step that gives one home to the services of a protected stack that share a volume.
-
-    A stack file can mount the volume of one home in a service of another.  The backups then fail,
-    because only the tasks of a home may run with its volumes.  `swarmd up` merges such homes itself.
-    """
-    spec = view.spec(service)
-    stack = spec.labels.get(NAMESPACE_LABEL)
-    if not stack or not is_protected(spec.labels) or is_compose(spec):
-        return None
-    members = sharers(view, service, slot)
-    groups = group_by_data(view, list_stack_services(view, stack))
-    group = next((group for group in groups if service in group), ())
-    for other in (other for other in group if other not in members):
+    """Return the step that takes a service into the home whose volume it uses, or None."""
+    members = [view.spec(member) for member in sharers(view, service, slot)]
+    for other, _ in list_outsiders(view, members):
         if any(task.node_id == home.id for task in list_placed_tasks(view, other)):
             return NextStep(
                 f"keep {service.name} together with {other.name}, which uses one of its volumes",
-                ("swarmd", "protect", stack),
+                ("swarmd", "protect", view.spec(service).labels[NAMESPACE_LABEL]),
                 "they may stop briefly",
                 needs_administrator=True,
             )

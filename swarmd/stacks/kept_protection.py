@@ -23,6 +23,7 @@ from swarmd.dispatcher.control.kept_settings import (
     put_at_home,
 )
 from swarmd.dispatcher.scheduler.constraints import matches
+from swarmd.errors import PreconditionError
 from swarmd.lib.advice import Advice, NextStep
 from swarmd.model.deployment.project import ADOPTED_LABEL, is_compose, read_adopted_paths
 from swarmd.model.features import STACK_PROTECTION_LEVEL
@@ -32,6 +33,7 @@ from swarmd.model.node import NodeState
 from swarmd.model.settings import STICKY, home_label, is_one_off, is_sticky, move_after
 from swarmd.model.spec import ModeKind, ServiceSpec
 from swarmd.model.storage.homes import can_share_home, explain_obstacle, list_local_volumes
+from swarmd.model.storage.operation import REPLACING_ACTIONS
 from swarmd.model.storage.protection import (
     Protection,
     add_protection,
@@ -41,7 +43,9 @@ from swarmd.model.storage.protection import (
 from swarmd.model.storage.volumes import KEPT_HOME, PROTECTED, SHARED_HOME
 from swarmd.stacks.protection import find_protection, list_last_specs
 from swarmd.store.entry import level_of
+from swarmd.store.find import refer_to_node
 from swarmd.store.homes import homes_of, is_owner
+from swarmd.store.shared_volumes import Outsider, list_outsiders
 from swarmd.store.view import View
 from swarmd.store.volume_records import (
     find_current_node,
@@ -78,7 +82,10 @@ def find_protected_stack(view: View, stored: ServiceSpec | None, sent: ServiceSp
 
 
 def keep_protection(view: View, stack: str, stored: ServiceSpec | None, sent: ServiceSpec) -> Kept:
-    """Complete the spec of a new or updated service. `stack` comes from `find_protected_stack`."""
+    """Complete the spec of a new or updated service. `stack` comes from `find_protected_stack`.
+
+    Raises PreconditionError if the service would have its data on two nodes.
+    """
     protection = find_protection(view, stack)
     if not protection or sent.mode.kind is ModeKind.GLOBAL:
         return _keep_volumes(stored, sent)
@@ -95,6 +102,11 @@ def keep_protection(view: View, stack: str, stored: ServiceSpec | None, sent: Se
         if previous:
             spec = keep_named_volumes(previous, spec)
         spec = _keep_home(view, previous, spec, last_specs)
+        if SHARED_HOME in spec.labels and SHARED_HOME not in sent.labels:
+            # The policy is still missing, which shows that the spec is protected.
+            protected = _add_settings(view, spec, protection)
+            owner, warnings = _settle_shared_volumes(view, stored, previous, protected)
+            spec = put_at_home(spec, owner)
         if previous and KEPT_HOME in previous.labels and is_sticky(spec.labels):
             spec = add_labels(spec, {KEPT_HOME: previous.labels[KEPT_HOME]})
     else:
@@ -241,6 +253,95 @@ def _choose_owner(view: View, spec: ServiceSpec, home_spec: ServiceSpec) -> str:
         if is_heir and data_node_ids and data_node_ids == _list_homes(view, service.name):
             return service.name
     return spec.name
+
+
+def _settle_shared_volumes(
+    view: View, stored: ServiceSpec | None, previous: ServiceSpec | None, spec: ServiceSpec
+) -> tuple[str, list[str]]:
+    """Return the owner of the home for a spec that may use another home's volume, and warnings.
+
+    Only this service can change its home here.  The client still has to update the others, and
+    could not if their versions had changed.
+    """
+    owner = spec.labels[SHARED_HOME]
+    others = [view.spec(service) for service in view.sharers(owner) if service.name != spec.name]
+    outsiders = [
+        outsider
+        for outsider in list_outsiders(view, [spec, *others])
+        if _is_settled(view, _get_owner(view, outsider))
+    ]
+    if not outsiders or not is_protected(spec.labels):
+        return owner, []
+    former_volumes = list_local_volumes(stored) if stored else set()
+    new_volumes = list_local_volumes(spec) - former_volumes
+    for outsider in outsiders:
+        if outsider.volume in new_volumes and _is_settled(view, owner):
+            _check_same_node(view, spec, outsider)
+    outsider = outsiders[0]
+    new_owner = _get_owner(view, outsider)
+    is_alone = owner == spec.name and not others
+    if is_alone and previous and _can_join(view, previous, spec, new_owner):
+        backup = NextStep("back it up there", ("swarmd", "volume", "backup", f"{new_owner}.1"))
+        cause = f"{spec.name} joins the home of {new_owner}, which has volume {outsider.volume} too"
+        return new_owner, [str(Advice(cause, (backup,)))]
+    name = outsider.service.name
+    warning = (
+        f"{name} uses volume {outsider.volume} too, but does not share the home of {owner}. "
+        f"Unless this deployment changes that, run `swarmd protect {spec.labels[NAMESPACE_LABEL]}`"
+    )
+    return owner, [warning]
+
+
+def _get_owner(view: View, outsider: Outsider) -> str:
+    """Return the owner of the outsider's protected home, or "" if it shares none."""
+    labels = view.spec(outsider.service).labels
+    return labels.get(SHARED_HOME, "") if is_protected(labels) else ""
+
+
+def _is_settled(view: View, owner: str) -> bool:
+    """Whether the owner has one home, which is up and has not lost its data."""
+    has_one_home = is_owner(view, owner) and len(_list_homes(view, owner)) == 1
+    is_lost = home_label(owner, 1) in view.losses()
+    return has_one_home and not is_lost and not _is_out_of_reach(view, owner)
+
+
+def _can_join(view: View, previous: ServiceSpec, spec: ServiceSpec, owner: str) -> bool:
+    """Whether a service that is alone in its home finds all its data at the owner's home."""
+    if has_own_settings(spec.labels) or home_label(spec.name, 1) in view.losses():
+        return False
+    for operation in view.open_operations().values():
+        if operation.action in REPLACING_ACTIONS and operation.service in (spec.name, owner):
+            return False
+    homes = _list_homes(view, owner)
+    if view.service_named(spec.name) and _list_homes(view, spec.name) != homes:
+        return False
+    return _locate_data(view, previous) == homes
+
+
+def _check_same_node(view: View, spec: ServiceSpec, outsider: Outsider) -> None:
+    """Raise PreconditionError unless the homes of the spec and the outsider are on one node."""
+    owner = spec.labels[SHARED_HOME]
+    other_owner = _get_owner(view, outsider)
+    (home,) = homes_of(view, home_label(owner, 1))
+    (other_home,) = homes_of(view, home_label(other_owner, 1))
+    if home.id == other_home.id:
+        return
+    again = (NextStep("deploy again"),)
+    moves = [
+        NextStep(
+            f"bring the data of {name} to {node.hostname}",
+            ("swarmd", "volume", "move", f"{name}.1", refer_to_node(view, node)),
+            "its services stop briefly",
+            then=again,
+        )
+        for name, node in ((other_owner, home), (owner, other_home))
+        if all(matches(view.spec(member).constraints, node) for member in view.sharers(name))
+    ]
+    unconstrain = NextStep("first deploy constraints that allow both on one node", then=again)
+    raise PreconditionError(
+        f"{spec.name} has its data on {home.hostname}, but {outsider.service.name} has volume "
+        f"{outsider.volume} on {other_home.hostname}"
+    ).with_steps(*(moves or [unconstrain]))
 
 
 def _is_out_of_reach(view: View, owner: str) -> bool:

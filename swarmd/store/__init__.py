@@ -45,6 +45,7 @@ Where data is:
     old_copies       tells which volumes of a spec a node has only as outdated copies
     old_rules        turns the labels of older versions, and what hosts remember, into records
     volume_records   finds the records of a slot's volumes
+    shared_volumes   finds the services that use a protected home's volumes from outside it
     volume_requests  changes those records when a user sets a label or removes a node
     saves            looks up the saved copies of a stack's data, and chooses one for a rollback
 """

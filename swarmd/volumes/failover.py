@@ -49,6 +49,7 @@ from swarmd.store.losses import find_last_backup, find_mirror_copy
 from swarmd.store.view import Contact, View
 from swarmd.volumes._leases import find_confirmed_fence
 from swarmd.volumes._outages import find_last_write, find_outage_start, note_silence, track_pool
+from swarmd.volumes.former_names import UNREADABLE_BACKUP, is_readable
 from swarmd.volumes.lookups import (
     absence,
     describe_unavailability,
@@ -365,7 +366,8 @@ def _forecast_copy(
     age = find_last_write(record, home, copy, now) - copy.at
     if obstacle := next(_check_data(view, service, slot, copy, age), ""):
         return Forecast(obstacle)
-    if gap := _find_gap(view, service, slot, home, copy):
+    unreadable = "" if is_readable(view, service, slot, copy) else UNREADABLE_BACKUP
+    if gap := unreadable or _find_gap(view, service, slot, home, copy):
         return Forecast(gap if copy.is_mirror else gap + _advise_backup(view, service, slot, home))
     if home.feature_level < FAILOVER_LEVEL:
         return Forecast(f"{name_of(home)} runs an older swarmd: upgrade it")

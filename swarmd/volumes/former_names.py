@@ -25,6 +25,8 @@ from swarmd.volumes.lookups import sharers
 
 #: Each former name adds one run of restic to a listing of backups.
 _MAX_FORMER_NAMES = 8
+#: What to say of a slot whose last backup is not `is_readable`.
+UNREADABLE_BACKUP = "its last backup lies under a former name, which now stands for other data"
 
 
 def find_former_names(view: View, service: str, slot: int) -> Mapping[str, str]:
@@ -38,6 +40,14 @@ def find_former_names(view: View, service: str, slot: int) -> Mapping[str, str]:
         for name, last_id in backup.former_names.items()
         if name != owner.name and not _has_other_data(view, name, owner)
     }
+
+
+def is_readable(view: View, service: Service, slot: int, backup: Backup) -> bool:
+    """Return whether a slot may read its last backup, which can lie under a former name."""
+    names = {name for name, last_id in backup.former_names.items() if last_id == backup.id}
+    if not names or service.name in names:  # the service may have returned to that name
+        return True
+    return not names.isdisjoint(find_former_names(view, service.name, slot))
 
 
 def inherit_backups(

@@ -41,7 +41,7 @@ from swarmd.store.homes import may_follow_former_managers
 from swarmd.store.losses import describe_unreachable_mirror, find_newest_copy
 from swarmd.store.view import View
 from swarmd.volumes import failover
-from swarmd.volumes.former_names import find_former_names
+from swarmd.volumes.former_names import UNREADABLE_BACKUP, is_readable
 from swarmd.volumes.lookups import describe_full_pool, has_quorum_without, name_of, sharers
 from swarmd.volumes.repository import (
     KEYS_REFUSED,
@@ -110,7 +110,7 @@ class Recovery(NamedTuple):
     is_after_restore: bool = False
     #: why a fail-over takes the backup, although the mirror is newer
     passed_over_mirror: str = ""
-    #: for a rebuild: why the last backup does not match the slot's current volumes
+    #: for a rebuild: why the last backup cannot bring back the slot's current volumes
     outdated_backup: str = ""
     #: for a rebuild: the constraints of the slot's services that the first new host does not meet
     unmet_constraints: Sequence[str] = ()
@@ -362,14 +362,9 @@ def find_earlier_backup(view: View, service: Service, slot: int, home: Node) -> 
     return backup if backup and _is_of_earlier_volumes(view, place, backup) else None
 
 
-def is_readable(view: View, service: Service, slot: int, backup: Backup) -> bool:
-    """Return whether a slot may read its last backup, which can lie under a former name."""
-    if backup.id not in backup.former_names.values():
-        return True
-    return backup.id in find_former_names(view, service.name, slot).values()
-
-
 def _describe_outdated_backup(view: View, slot: _Slot, backup: Backup) -> str:
+    if not is_readable(view, slot.service, slot.number, backup):
+        return UNREADABLE_BACKUP
     if names := _list_missing_volumes(view, slot, backup):
         return f"its last backup lacks volume {', '.join(names)}"
     if _is_of_earlier_volumes(view, slot, backup):

@@ -11,7 +11,6 @@ from swarmd.dispatcher.scheduler.lost_data import explain_loss
 from swarmd.dispatcher.scheduler.misplaced_data import advise_on_doubt
 from swarmd.errors import ConflictError, InvalidArgumentError, PreconditionError
 from swarmd.lib.advice import NextStep
-from swarmd.model.deployment.project import is_compose
 from swarmd.model.features import DUMP_FILES_LEVEL, DUMPED_PARTS_LEVEL, REPOSITORY_CHECKS_LEVEL
 from swarmd.model.ids import NO_NODE
 from swarmd.model.names import NAMESPACE_LABEL
@@ -25,10 +24,10 @@ from swarmd.model.settings import (
     mirror_interval,
     value,
 )
-from swarmd.model.storage.homes import list_local_volumes
 from swarmd.model.storage.operation import (
     CHECK_PARTS,
     KEPT_SUFFIX,
+    REPLACING_ACTIONS,
     Action,
     Backup,
     Mode,
@@ -37,13 +36,13 @@ from swarmd.model.storage.operation import (
     SlotVolume,
     operation_id,
 )
-from swarmd.model.storage.protection import is_protected
 from swarmd.model.storage.volumes import SHARED_HOME
 from swarmd.ports import Timestamp
 from swarmd.store.entry import level_of
 from swarmd.store.find import find_node
 from swarmd.store.homes import is_down_since_restore
 from swarmd.store.losses import describe_unreachable_mirror, find_mirror_copy, find_mirror_node
+from swarmd.store.shared_volumes import list_outsiders
 from swarmd.store.view import View
 from swarmd.volumes import archive_requests, scratch, trial
 from swarmd.volumes._leases import find_confirmed_fence
@@ -62,9 +61,6 @@ from swarmd.volumes.slots import (
     volume_mounts,
 )
 from swarmd.volumes.stamps.switches import check_current
-
-#: These actions give a slot new volumes.
-_REPLACING = (Action.MOVE, Action.RESTORE, Action.IMPORT)
 
 
 class Request(
@@ -209,26 +205,20 @@ def _request_archive(view: View, request: Request, run: str, now: Timestamp) -> 
 
 
 def _check_one_home(view: View, operation: Operation) -> None:
-    """Raise if a service at another protected home runs with a volume that would be replaced.
-
-    A stack file can make two homes share a volume, because it updates one service at a time.
-    """
+    """Raise if a service outside the slot's home runs with a volume that would be replaced."""
     home = view.node(operation.source)
     service = view.service_named(operation.service)
-    if not (operation.action in _REPLACING and service and home) or absence(home):
+    if not (operation.action in REPLACING_ACTIONS and service and home) or absence(home):
         return
-    stack = view.spec(service).labels.get(NAMESPACE_LABEL, "")
+    members = [view.spec(member) for member in sharers(view, service, operation.slot)]
     names = {volume.name for volume in operation.volumes}
-    for task in view.tasks_on(home.id).values():
-        other = view.service(task.service_id)
-        if other is None or other is service or other.name in operation.sharers:
-            continue
-        spec = view.spec(other)
-        is_joinable = is_protected(spec.labels) and not is_compose(spec)
-        shared = names & list_local_volumes(spec) if task.is_wanted and task.is_running else ()
-        if shared and is_joinable and spec.labels.get(NAMESPACE_LABEL) == stack:
+    tasks = view.tasks_on(home.id).values()
+    running_ids = {task.service_id for task in tasks if task.is_wanted and task.is_running}
+    for other, volume in list_outsiders(view, members):
+        if volume in names and other.id in running_ids:
+            stack = view.spec(service).labels[NAMESPACE_LABEL]
             raise PreconditionError(
-                f"{other.name} uses volume {min(shared)} too, but does not share the home of "
+                f"{other.name} uses volume {volume} too, but does not share the home of "
                 f"{service.name}"
             ).with_steps(NextStep("keep them together", ("swarmd", "protect", stack)))
 
@@ -251,7 +241,8 @@ def _plan_archive(view: View, operation: Operation) -> Operation:
 
 def _is_pooled(view: View, operation: Operation, service: Service) -> bool:
     """Return whether the operation's new volumes belong in the pool."""
-    return operation.action in _REPLACING and mirror_interval(view.spec(service).labels) is not None
+    replaces_data = operation.action in REPLACING_ACTIONS
+    return replaces_data and mirror_interval(view.spec(service).labels) is not None
 
 
 def _parse_backup(request: Request, slot: int) -> Backup:

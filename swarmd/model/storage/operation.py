@@ -43,6 +43,10 @@ class Action(StrEnum):
     SNAPSHOT = "snapshot"
 
 
+#: These actions give a slot new volumes.
+REPLACING_ACTIONS = (Action.MOVE, Action.RESTORE, Action.IMPORT)
+
+
 class Phase(StrEnum):
     """The phase that an operation is in."""
 

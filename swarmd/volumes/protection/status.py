@@ -23,6 +23,7 @@ from swarmd.model.storage.writers import is_system_path
 from swarmd.ports import Timestamp
 from swarmd.store.marks import MANAGING
 from swarmd.store.view import View
+from swarmd.volumes.former_names import is_readable
 from swarmd.volumes.lookups import absence, describe_idle_pool, has_enough_managers, name_of
 from swarmd.volumes.mirrors.plan import find_move_into_pool
 from swarmd.volumes.protection.homes import Home, join_words, list_homes, list_services, name_homes
@@ -113,6 +114,8 @@ def _assess_home(view: View, home: Home, forecasts: _Forecasts, now: Timestamp) 
     broken = (recovery for recovery in (forecasts.death, forecasts.rebuild) if recovery.is_broken)
     backup_record = view.operations().get(operation_id(home.owner.name, home.slot, Action.BACKUP))
     backup = last_good(view, backup_record) if backup_record and not backup_record.failure else None
+    if backup and not is_readable(view, home.owner, home.slot, backup):
+        backup = None
     copy = mirror.copy if mirror and not mirror.is_late(now) else None
     state = HomeStatus(
         slot=home.subject,

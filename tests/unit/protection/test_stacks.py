@@ -17,6 +17,9 @@ from swarmd.model.storage.volumes import FAILOVER_MAX_LOSS, MIRROR, PROTECTED, S
 from swarmd.model.user import Caller, Rights, UserRole
 from swarmd.sim.workloads.client import Client as SimClient
 from swarmd.sim.workloads.data import set_up_backups
+from swarmd.store.losses import find_last_backup
+from swarmd.volumes.former_names import UNREADABLE_BACKUP, is_readable
+from swarmd.volumes.recovery import Disaster, Method, Recovery, forecast_recovery
 from tests.advice import find_commands
 from tests.sim.commands import docker
 from tests.unit.advice.helpers.chores import do, judge
@@ -29,6 +32,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.data]
 COPIES = {BACKUP, MIRROR, FAILOVER_MAX_LOSS}
 DB = {"image": "mariadb", "volumes": ["data:/var/lib/mysql"]}
 WEB = {"volumes": ["files:/files"]}
+DB_WITH_FILES = DB | {"volumes": [*DB["volumes"], *WEB["volumes"]]}
 UPDATE = "swarmd service update -d --no-resolve-image"
 CREATE = "swarmd service create -d --no-resolve-image"
 START_FIRST = {"deploy": {"update_config": {"order": "start-first"}}}
@@ -198,20 +202,110 @@ def test_a_home_whose_owner_does_not_return_is_named_and_mended(stack: Blog) -> 
     assert "an upload" in blog.read("web", "files")
 
 
-def test_two_homes_that_come_to_share_a_volume_are_joined(hosts: Blog) -> None:
-    blog = hosts
+def make_two_homes(blog: Blog, operator: str) -> None:
+    """Protect db, and add web on the same node (`==`) or on another one (`!=`)."""
     deploy(blog, db=DB)
     blog.write("db", "data", "a row")
     blog.run(f"{PROTECT} blog")
-    here = {"deploy": {"placement": {"constraints": [f"node.id=={blog.find_host('db').node_id}"]}}}
-    deploy(blog, db=DB, web=WEB | here)
+    constraint = f"node.id{operator}{blog.find_host('db').node_id}"
+    deploy(blog, db=DB, web=WEB | {"deploy": {"placement": {"constraints": [constraint]}}})
     blog.write("web", "files", "an upload")
-    deploy(blog, db=DB | {"volumes": [*DB["volumes"], *WEB["volumes"]]}, web=WEB)
+    assert blog.labels("web")[SHARED_HOME] == "blog_web"
+
+
+@pytest.mark.parametrize("order", [sorted, docker.reverse])
+def test_a_deployment_joins_two_homes_that_come_to_share_a_volume(hosts: Blog, order) -> None:
+    blog = hosts
+    make_two_homes(blog, "==")
+    blog.user.wait(100)
+    warnings = deploy(blog, order, db=DB_WITH_FILES, web=WEB)
+    assert blog.labels("db")[SHARED_HOME] == blog.labels("web")[SHARED_HOME]
+    assert "no longer" not in warnings
+    (backup,) = [command for command in find_commands(warnings) if "volume backup" in command]
+    blog.run(backup)
+    specs = list_specs(blog)
+    deploy(blog, order, db=DB_WITH_FILES, web=WEB)
+    assert list_specs(blog) == specs
+    blog.survive()
+
+
+def test_a_volume_on_another_node_is_refused_until_the_homes_meet(hosts: Blog) -> None:
+    blog = hosts
+    make_two_homes(blog, "!=")
+    specs = list_specs(blog)
+    blog.write_file(db=DB_WITH_FILES, web=WEB)
+    refusal = docker.deploy("blog").err
+    assert "but blog_web has volume blog_files on" in refusal
+    assert list_specs(blog) == specs
+    blog.run(find_commands(refusal)[0])
+    warnings = deploy(blog, db=DB_WITH_FILES, web=WEB)
+    assert blog.labels("db")[SHARED_HOME] == blog.labels("web")[SHARED_HOME]
+    blog.run(find_commands(warnings)[0])
+    assert "a row" in blog.read("db", "data")
+    assert "an upload" in blog.read("db", "files")
+
+
+def test_a_former_name_that_returns_beside_its_heir_joins_it(stack: Blog) -> None:
+    blog = stack
+    blog.run(f"{PROTECT} blog")
+    deploy(blog, sql=DB, web=WEB)
+    deploy(blog, db={"volumes": ["data:/data:ro"]}, sql=DB, web=WEB)
+    assert blog.labels("db")[SHARED_HOME] == "blog_sql"
+    blog.run("swarmd volume backup blog_sql")
+    blog.survive("sql")
+
+
+def test_two_homes_that_a_deployment_cannot_join_are_left_to_protect(hosts: Blog) -> None:
+    blog = hosts
+    make_two_homes(blog, "==")
+    own_schedule = {"deploy": {"labels": {BACKUP: "@hourly"}}}
+    warnings = deploy(blog, docker.reverse, db=DB_WITH_FILES | own_schedule, web=WEB)
     refusal = blog.run("swarmd volume move blog_web", 1)
     assert "blog_db uses volume blog_files too" in refusal
+    assert find_commands(refusal)[0] in find_commands(warnings)
     blog.run(f"{find_commands(refusal)[0]} --yes")
     blog.run("swarmd volume move blog_web")
     blog.survive()
+
+
+def test_a_backup_under_a_name_that_has_other_data_is_not_promised(stack: Blog) -> None:
+    blog = stack
+    blog.run(f"{PROTECT} blog")
+    no_mirror = {"deploy": {"labels": {MIRROR: "", FAILOVER_MAX_LOSS: "1h"}}}
+    deploy(blog, sql=DB | no_mirror, web=WEB)
+    blog.user.wait(60)
+
+    def forecast(disaster: Disaster) -> Recovery:
+        service = blog.view.service_named("blog_sql")
+        home = blog.view.node(blog.find_host("sql").node_id)
+        now = find_last_backup(blog.view, ("blog_sql", 1)).at
+        return forecast_recovery(blog.view, service, 1, home, now, disaster=disaster)
+
+    assert forecast(Disaster.HOME_DIES).method is Method.FAILOVER
+    assert not forecast(Disaster.ALL_HOSTS_LOST).risk
+
+    blog.run(f"{CREATE} --name blog_db busybox")
+    blog.user.wait(130)
+    assert forecast(Disaster.HOME_DIES).method is Method.RESTORE
+    for disaster in Disaster:
+        assert forecast(disaster).risk == UNREADABLE_BACKUP
+    status = blog.run("swarmd status")
+    assert UNREADABLE_BACKUP in status
+    blog.run(find_commands(status)[0])
+    assert forecast(Disaster.HOME_DIES).method is Method.FAILOVER
+    assert not forecast(Disaster.ALL_HOSTS_LOST).risk
+
+
+def test_a_backup_is_readable_after_a_return_to_the_name_that_made_it(stack: Blog) -> None:
+    blog = stack
+    blog.run(f"{PROTECT} blog")
+    deploy(blog, sql=DB, web=WEB)
+    deploy(blog, db=DB, web=WEB)
+    backup = find_last_backup(blog.view, ("blog_db", 1))
+    assert backup.former_names["blog_db"] == backup.id
+    assert is_readable(blog.view, blog.view.service_named("blog_db"), 1, backup)
+    blog.run("swarmd volume restore blog_db")
+    assert "a row" in blog.read("db", "data")
 
 
 def test_the_mirror_goes_on_after_an_import_into_one_of_its_volumes(stack: Blog) -> None:
