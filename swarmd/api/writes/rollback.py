@@ -27,6 +27,7 @@ from swarmd.dispatcher.control.revisions import outdated
 from swarmd.dispatcher.control.versions import find_data_owner, last_good, missing, with_image_of
 from swarmd.dispatcher.scheduler.stateful import describe_wrong_home
 from swarmd.errors import ConflictError, InvalidArgumentError, PreconditionError, SwarmError
+from swarmd.lib.advice import Advice, NextStep, merge_steps
 from swarmd.model.deployment.project import is_compose
 from swarmd.model.deployment.stack import StackObject, StackRevision
 from swarmd.model.features import CANARY_LEVEL, PROJECTS_LEVEL
@@ -50,7 +51,7 @@ from swarmd.model.spec import ServiceSpec
 from swarmd.model.storage.homes import describe_lost_protection
 from swarmd.model.storage.migration import explain_empty_start
 from swarmd.model.storage.protection import Protection
-from swarmd.model.storage.volumes import PROTECTED
+from swarmd.model.storage.volumes import PROTECTED, home_slot
 from swarmd.ports import Timestamp
 from swarmd.stacks.content import Key, content_at, live, members, written_since
 from swarmd.stacks.guard import find_risks
@@ -58,11 +59,14 @@ from swarmd.stacks.manual_settings import find_kept_settings
 from swarmd.stacks.protection import find_protection, list_last_specs
 from swarmd.stacks.unchanged_files import describe_unchanged_files
 from swarmd.stacks.uploads import find_mounted, is_upload
+from swarmd.store.data_location import Verdict, locate_data
 from swarmd.store.entry import Change, Delete, Kind, PutService, PutSpec, level_of
-from swarmd.store.find import find_newest
+from swarmd.store.find import find_newest, refer_to_node
 from swarmd.store.saves import advise_undo
 from swarmd.store.stacks import network_names
 from swarmd.store.view import View
+from swarmd.volumes.lookups import name_of
+from swarmd.volumes.slots import refusal
 
 
 class RollbackDecision:
@@ -114,6 +118,7 @@ class RollbackDecision:
         self._before = view
         self._view = self._write.view
         self._problems: list[str] = []
+        self._steps: list[NextStep] = []
         #: These come last, after the risks to data.
         self._file_warnings: list[str] = []
         self.retired_networks: list[str] = []
@@ -149,7 +154,7 @@ class RollbackDecision:
             raise ConflictError(
                 f"stack {self._target.stack} cannot be rolled back to revision "
                 f"{self._target.number}, and nothing was changed:{lines}"
-            )
+            ).with_steps(*merge_steps(self._steps))
         for risk in self._list_migrations():
             self._warn_of_migration(risk)
         self.warnings += self._file_warnings
@@ -373,10 +378,16 @@ class RollbackDecision:
             except SwarmError as error:
                 self._problems.append(f"service {member.name}: {error}")
         for _, spec, _ in pending:
-            slots = range(1, spec.replicas + 1) if is_sticky(spec.labels) else ()
-            self._problems += filter(
-                None, (describe_wrong_home(view, spec, slot) for slot in slots)
-            )
+            if is_sticky(spec.labels):
+                self._check_homes(spec)
+
+    def _check_homes(self, spec: ServiceSpec) -> None:
+        for slot in range(1, spec.replicas + 1):
+            if advice := _advise_moving_first(self._before, self._view, spec, slot):
+                self._problems.append(advice.cause)
+                self._steps += advice.steps
+            elif problem := describe_wrong_home(self._view, spec, slot):
+                self._problems.append(problem)
 
     def _note_effects(
         self, member: StackObject, current: ServiceSpec | None, spec: ServiceSpec
@@ -526,4 +537,34 @@ def _choose_working(view: View, member: StackObject) -> StackObject:
         service=good,
         network_names=network_names(view, good.spec),
         registry=member.registry or registry_of(stored.spec.image),
+    )
+
+
+def _advise_moving_first(before: View, after: View, spec: ServiceSpec, slot: int) -> Advice | None:
+    """Advise moving a slot to the node with the volumes that the rollback would mount again.
+
+    Return None if it needs no such move, or cannot make it.  The user follows the advice before the
+    rollback, so the move is judged by that state.
+    """
+    location = locate_data(after, spec, slot)
+    nodes = {node.id: node for node in location.elsewhere.values()}
+    name, number = home_slot(spec.labels, spec.name, slot)
+    owner = before.service_named(name)
+    if location.verdict is not Verdict.SCATTERED or len(nodes) != 1 or owner is None:
+        return None
+    (node,) = nodes.values()
+    present = locate_data(before, before.spec(owner), number)
+    is_movable = present.verdict is Verdict.IN_PLACE and present.own and present.nodes.homes
+    if not is_movable or refusal(before, owner, number, node):
+        return None
+    subject = f"{name}.{number}"
+    move = NextStep(
+        f"bring the data of {subject} to {name_of(node)} before you roll back",
+        ("swarmd", "volume", "move", subject, refer_to_node(before, node)),
+        "its services stop briefly",
+    )
+    volumes = ", ".join(location.elsewhere)
+    home = name_of(present.nodes.homes[0])
+    return Advice(
+        f"{subject} has its home on {home}, but volume {volumes} is on {name_of(node)}", (move,)
     )

@@ -188,6 +188,21 @@ def test_a_volume_that_stayed_behind_is_not_replaced_by_an_empty_one(
     assert ("an upload" in read(site.swarm.third, "blog_files")) != is_given_up
 
 
+def test_a_rollback_to_a_volume_that_stayed_behind_needs_one_move(site: Site) -> None:
+    write(db=mount("data", "files"))
+    run(site, UP)
+    site.swarm.second.engine.directories[volume_path("blog_files")] += ("an upload",)
+    write(db=mount("data"))
+    run(site, UP)
+    move_and_write(site, "blog_db")
+    (move,) = find_commands(run(site, ROLLBACK, 1))
+    run(site, move)
+    run(site, ROLLBACK)
+    assert list_hosts(site) == ["h2"]
+    assert NEW_ROW in read(site.swarm.second)
+    assert "an upload" in read(site.swarm.second, "blog_files")
+
+
 def test_a_new_name_waits_for_the_restore_that_the_former_one_awaits(site: Site) -> None:
     run(site, "swarmd volume backup blog_db")
     run(site, "swarmd down")
