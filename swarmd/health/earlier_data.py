@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from swarmd.health.hosts import node_key
 from swarmd.health.problem import DAY, SLOW, Problem, Topic, of_service, stack_of
-from swarmd.health.upkeep import advise_choosing_data, advise_removing_predecessor, last_backup_key
+from swarmd.health.upkeep import advise_choosing_data, advise_on_other_users, last_backup_key
 from swarmd.lib.advice import NextStep
 from swarmd.model.deployment.project import is_compose
 from swarmd.model.node import Node
@@ -59,8 +59,12 @@ def list_earlier_backups(view: View) -> Iterator[EarlierBackup]:
             if not spec.labels.get(BACKUP):
                 remark += ", and no further one is scheduled"
                 unprotected = stack_of(view, service) or service.name
-            removal = advise_removing_predecessor(view, service, slot, home)
-            steps = (removal,) if removal else advise_choosing_data(subject, unprotected)
+            first = advise_on_other_users(view, service, slot, home)
+            steps = (
+                (first,)
+                if first
+                else advise_choosing_data(view, service, slot, backup, unprotected)
+            )
             yield EarlierBackup(service, subject, home, backup.at, remark, steps)
 
 

@@ -18,7 +18,7 @@ from swarmd.model.receiver import Severity
 from swarmd.model.service import Service
 from swarmd.model.settings import BACKUP
 from swarmd.model.storage.credentials import LASTING_KEYS, format_key_command, is_key_refusal
-from swarmd.model.storage.operation import Action, Operation
+from swarmd.model.storage.operation import Action, Backup, Operation, operation_id
 from swarmd.model.storage.protection import is_protected
 from swarmd.ports import Crypto, Timestamp
 from swarmd.routes.dns_settings import find_refusals
@@ -106,15 +106,18 @@ def _advise_backup(view: View, subject: str, purpose: str, now: Timestamp) -> Se
         return refusal.advice.steps
     service, slot = find_slot(view, subject)
     for home in homes_of(view, service.name, slot):
-        if removal := advise_removing_predecessor(view, service, slot, home):
-            return (removal,)
-        if merger := _advise_sharing_home(view, service, slot, home):
-            return (merger,)
+        if step := advise_on_other_users(view, service, slot, home):
+            return (step,)
         if backup := find_earlier_backup(view, service, slot, home):
             # The node refuses a plain backup.
-            restore, keep = advise_choosing_data(subject, unprotected="")
-            return (restore, keep) if is_readable(view, service, slot, backup) else (keep,)
+            return advise_choosing_data(view, service, slot, backup, unprotected="")
     return (NextStep(purpose, ("swarmd", "volume", "backup", subject)),)
+
+
+def advise_on_other_users(view: View, service: Service, slot: int, home: Node) -> NextStep | None:
+    """Return the step that must precede a backup or restore of volumes that another service uses."""
+    removal = advise_removing_predecessor(view, service, slot, home)
+    return removal or _advise_sharing_home(view, service, slot, home)
 
 
 def _advise_sharing_home(view: View, service: Service, slot: int, home: Node) -> NextStep | None:
@@ -158,8 +161,14 @@ def advise_removing_predecessor(
     )
 
 
-def advise_choosing_data(subject: str, unprotected: str) -> tuple[NextStep, ...]:
-    """Return the ways to both kinds of data.  `unprotected` is a name for `protect`, or ""."""
+def advise_choosing_data(
+    view: View, service: Service, slot: int, backup: Backup, unprotected: str
+) -> tuple[NextStep, ...]:
+    """Return the ways to an earlier backup's data and to the present data.
+
+    `unprotected` is a name for `protect`, or "".
+    """
+    subject = f"{service.name}.{slot}"
     protect = NextStep(
         "start the backups again", ("swarmd", "protect", unprotected), needs_administrator=True
     )
@@ -176,6 +185,13 @@ def advise_choosing_data(subject: str, unprotected: str) -> tuple[NextStep, ...]
         "the earlier backup is then no longer the last, and may be pruned",
         loses_data=True,
     )
+    if not is_readable(view, service, slot, backup):
+        return (keep,)
+    trial = view.operations().get(operation_id(service.name, slot, Action.TRIAL))
+    failure = trial.failure if trial and trial.backup and trial.backup.id == backup.id else ""
+    if failure and not is_key_refusal(backup.location, failure):
+        doubtful = restore._replace(purpose=f"{restore.purpose}, although its trial has failed")
+        return keep, doubtful
     return restore, keep
 
 

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from swarmd.model.ids import id_from
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.service import Service
-from swarmd.model.settings import home_label
+from swarmd.model.settings import home_label, is_sticky
 from swarmd.model.storage.homes import volumes_of
 from swarmd.model.storage.operation import Action, Backup, Operation, Phase, operation_id
 from swarmd.model.storage.volumes import SHARED_HOME, expand_slot
@@ -145,7 +145,8 @@ def _has_other_data(view: View, name: str, owner: Service) -> bool:
             return True
         if labels.get(SHARED_HOME) == owner.name:
             return False
-        return not (labels.get(SHARED_HOME) and volumes & _list_volumes(view, service))
+        if is_sticky(labels):  # otherwise it makes no backups, like a removed service
+            return not (labels.get(SHARED_HOME) and volumes & _list_volumes(view, service))
     record = view.operations().get(operation_id(name, 1, Action.BACKUP))
     return record is not None and not volumes & _list_saved_volumes(record)
 

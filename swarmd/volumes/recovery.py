@@ -36,6 +36,7 @@ from swarmd.model.settings import BACKUP, failover_max_loss, home_label
 from swarmd.model.spec import Platform
 from swarmd.model.storage.credentials import is_key_refusal
 from swarmd.model.storage.operation import Action, Backup, Mode, Operation, Phase, operation_id
+from swarmd.model.storage.volume_record import VolumeRecord
 from swarmd.ports import Timestamp
 from swarmd.store.homes import may_follow_former_managers
 from swarmd.store.losses import describe_unreachable_mirror, find_newest_copy
@@ -382,8 +383,25 @@ def _is_of_earlier_volumes(view: View, slot: _Slot, backup: Backup) -> bool:
         return False
     saved_at = to_logical_time(view.cluster, backup.at)
     records = view.volumes_of_home(slot.label)
-    has_newer_volumes = any(record.generation > saved_at for record in records)
+    has_newer_volumes = any(
+        _find_unmoved_generation(view, slot, record) > saved_at for record in records
+    )
     return has_newer_volumes and not _list_missing_volumes(view, slot, backup)
+
+
+def _find_unmoved_generation(view: View, slot: _Slot, record: VolumeRecord) -> int:
+    """Return the volume's generation from before the slot's last move, if nothing has followed that.
+
+    A move begins a generation, but the data stays the same.
+    """
+    move = _find_operation(view, slot, Action.MOVE)
+    if move is None:
+        return record.generation
+    written = {stamp.id: stamp.generation for stamp in move.new_stamps}
+    if written.get(record.id) != record.generation:
+        return record.generation
+    read = {stamp.id: stamp.generation for stamp in move.source_stamps}
+    return read.get(record.id, record.generation)
 
 
 def _was_restored(view: View, slot: _Slot) -> bool:
