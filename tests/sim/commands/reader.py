@@ -24,7 +24,7 @@ from importlib import import_module
 import pytest
 
 from tests.sim.commands import compose
-from tests.sim.commands.judge import DATA
+from tests.sim.commands.judge import DATA, FILES
 from tests.sim.commands.user import SETTLE_S, User
 
 MAX_STEPS = 3
@@ -81,6 +81,11 @@ _TIMEOUT = "has passed"
 _QUESTION = re.compile(
     r"add:? (--yes|--discard-changes|--abandon-data|(?<=replace it, add )--replace)\.?$"
 )
+#: By volume, the warnings of a hand-back that Compose does not get its rows.
+_LEFT_BEHIND = {
+    DATA: f"/var/lib/postgresql/data of \\S+ gets nothing|volume {DATA} does not come along",
+    FILES: f"/files of \\S+ gets nothing|volume {FILES} does not come along",
+}
 _NEEDLESS_FLAG = re.compile(r"leave out( --[\w-]+)$", re.MULTILINE)
 _REMOVED_HOST = re.compile(r"join (\w+) to the swarm again, if that host still has the data")
 _HANDED_BACK = re.compile(r"Docker Compose on (\w+), which has its data: let Compose create")
@@ -298,6 +303,9 @@ class Reader(User):
         """Without a terminal, a question is a refusal that names a flag."""
         ran = self.type(command, host, **options)
         if ran and ran.code and (question := _QUESTION.search(ran.err)):
+            for volume, warning in _LEFT_BEHIND.items():
+                if re.search(warning, ran.err):
+                    self.judge.accept(volume)
             return self.type(f"{command} {question[1]}", host, **options)
         return ran
 

@@ -131,6 +131,10 @@ FOUND = {
         1,
         "save_swarm;restore_swarm;finish;free_placement;promote;protect;disaster host db",
     ),
+    "the user agrees to a hand-back without the files of a removed service": (
+        1,
+        "swarmd service rm blog_web;hand_back home",
+    ),
     "a volume that no service mounts is pruned after a second join": (
         41,
         "layout plain;rejoin home;prune home system;layout together",
@@ -149,6 +153,7 @@ DEAD_ENDS = {
     "a renamed service cannot be stopped on a host that is down": (82, 15),
     "a hand-back misses a volume whose loss was accepted": (192, 12),
     "a stack file gives two protected homes one volume": (238, 32),
+    "a restore is offered to one of two homes that share a volume": (126, 36),
 }
 
 

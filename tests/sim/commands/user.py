@@ -403,6 +403,8 @@ class User:
                     self.judge.accept(DATA)
                 compose.create(host)
             command += " --replace"
+        elif not host.engine.list_compose_containers("blog"):  # a prune has taken them
+            compose.create(host)
         handover = self._manager.daemon.view().handovers().get("blog")
         self.type(command)
         if handover and handover.is_returned and self._is_protected(f"blog_{self._name}"):
