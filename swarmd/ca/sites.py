@@ -1,6 +1,7 @@
 """Handles the TLS certificates for the host names of HTTP routes.
 
-The swarm's own CA issues such a certificate, or a user supplies one.
+`issue` makes one with the swarm's own CA.  `facts` reads one, also if it comes from a user or from
+an ACME authority.
 """
 
 import functools

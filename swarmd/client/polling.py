@@ -83,7 +83,7 @@ def poll(
     """Yield the result of `ask` now and after each interval.  Errors are handled as in `retry`.
 
     The iteration ends after the first result that arrives later than `timeout_s`.  So an outage
-    raises an error, and is never mistaken for a timeout.
+    is never mistaken for a timeout: it passes, or raises an error after `max_outage_s`.
     """
     deadline = Deadline(timeout_s)
     while True:

@@ -1,8 +1,8 @@
 """Describes what a stack's rollback would lose, and waits for a rollback with data to end.
 
-A plain rollback restores only the services' specs.  A rollback *with data*, also called an *undo*,
-restores the volumes too, from a snapshot or backup that was taken before the release.  The present
-data is *set aside*: it is kept under another name.
+A plain rollback restores the stack's services, networks, secrets and configs.  A rollback *with
+data*, also called an *undo*, restores the volumes too, from a snapshot or backup that was taken
+before the release.  The present data is *set aside*: it is kept under another name.
 """
 
 from collections.abc import Callable, Sequence

@@ -1,8 +1,9 @@
 """Plans the API calls that make a stack match its files.  A *payload* is a secret or a config.
 
-Unwanted services are removed before anything is created, because they hold names and ports.  Then
-come the networks, secrets and configs that services need, and then the services, with dependencies
-first.
+Existing secrets and configs are updated first, because the cluster may refuse that.  Next, unwanted
+services are removed, because they hold names and ports.  Then come the new networks, secrets and
+configs, and then the services, with dependencies first.  A generated JWT is created or updated only
+after the other secrets, because one of them signs it.
 
 A network is never changed.  Every other object is always updated.  The server fills in defaults and
 knows the data of secrets, so only it can tell whether an update changes anything, and it leaves the

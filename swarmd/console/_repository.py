@@ -1,4 +1,4 @@
-"""Sets up the swarm's first backup repository from the form that an administrator fills in.
+"""Reads the form in which an administrator enters the swarm's first backup repository.
 
 The browser generates the repository's password.  The plan returns the file that is needed to
 rebuild the swarm from its backups.  Nothing is stored until the plan is applied, so the user has

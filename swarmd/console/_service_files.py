@@ -1,9 +1,9 @@
 """Keeps the stack's files in step with changes that a user makes on a service's page.
 
-A new number of replicas or a new image is written into the stack's stored Compose file, and the
-file is then deployed.  This requires the role `deploy`, and the deployment must change nothing
-else; `chores` checks that.  `actions` makes any other change directly on the service, and the plan
-then says what the next deployment will do to that change.
+In a project (see `projects`), a new number of replicas or a new image is written into the stored
+Compose file, which is then deployed.  This requires the role `deploy`, and the deployment must
+change nothing else; `chores` checks that.  In all other cases `actions` changes the service
+directly, and the plan warns if the stack's next deployment can undo the change.
 """
 
 import re

@@ -1,4 +1,4 @@
-"""The child process in which the console handles one uploaded Compose file or one app template.
+"""The child process in which the console handles one upload, app template or chore (`chores`).
 
 The process limits its own memory, and the console can kill it.  A thread would allow neither.
 `compose.reading.budget` limits the loading of a file, but not the size of the resulting specs: a

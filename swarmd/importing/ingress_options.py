@@ -1,7 +1,8 @@
 """Translates the annotations and secrets of a Kubernetes Ingress to the options of routes.
 
 If a field that restricts access cannot be translated, the routes are *closed*: they admit no client
-until the user sets a new access rule.  `Neighbours` are the input's objects in one namespace.
+until the user replaces or removes the label that closes them (see `ingress`).  `Neighbours` are the
+input's objects in one namespace.
 
 A field's `.kept()`, `.to()` and `.left_out()` convert nothing.  They only write the field's line in
 the import's report (see `fields`).

@@ -1,4 +1,4 @@
-"""Defines `Ports`, the set of all objects through which a daemon does I/O.
+"""Defines `Ports`, the set of ports that a daemon is built from.
 
 A *port* here is an interface to the outside, such as the clock, the disk or the Docker Engine.
 Production passes the real implementations, and the simulator passes its own.
