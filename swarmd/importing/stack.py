@@ -218,7 +218,7 @@ class Stack:
     #: volume in the old system.  It reveals when two volumes would get the same key.
     _volumes: dict[str, tuple[str, ...]] = field(default_factory=dict)
     #: For each variable of the deploying shell, where its value was in the old system.
-    _shell_variable_origins: dict[str, str] = field(default_factory=dict)
+    _asked: dict[str, str] = field(default_factory=dict)
 
     def service(self, source: Field, name: str, *, is_derived: bool = True) -> Section:
         """Add a service.  Raises InvalidArgumentError if its name is taken.
@@ -264,7 +264,7 @@ class Stack:
         """Take a variable from the deploying shell.  `origin` says where its value was."""
         shell_name = _shell_name(_SHELL_PREFIX + name)
         # Lengthen the name while it already stands for a value from another origin.
-        while self._shell_variable_origins.setdefault(shell_name, origin) != origin:
+        while self._asked.setdefault(shell_name, origin) != origin:
             shell_name = _shell_name(f"{shell_name}_{service.name}".upper())
         service.at("environment")[name] = ShellVariable(shell_name)
         source.to("environment; the value comes from the shell that deploys")
