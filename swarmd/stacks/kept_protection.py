@@ -38,6 +38,7 @@ from swarmd.model.storage.protection import (
     Protection,
     add_protection,
     has_own_settings,
+    has_same_copies,
     is_protected,
 )
 from swarmd.model.storage.volumes import KEPT_HOME, PROTECTED, SHARED_HOME
@@ -264,6 +265,10 @@ def _settle_shared_volumes(
     could not if their versions had changed.
     """
     owner = spec.labels[SHARED_HOME]
+    stack = spec.labels[NAMESPACE_LABEL]
+    namesake = view.service_named(owner)
+    if namesake and view.spec(namesake).labels.get(NAMESPACE_LABEL) != stack:
+        return owner, []  # the caller may have no right to learn of that home
     others = [view.spec(service) for service in view.sharers(owner) if service.name != spec.name]
     outsiders = [
         outsider
@@ -282,12 +287,15 @@ def _settle_shared_volumes(
     is_alone = owner == spec.name and not others
     if is_alone and previous and _can_join(view, previous, spec, new_owner):
         backup = NextStep("back it up there", ("swarmd", "volume", "backup", f"{new_owner}.1"))
-        cause = f"{spec.name} joins the home of {new_owner}, which has volume {outsider.volume} too"
+        cause = (
+            f"{spec.name} joins the home of {new_owner}, which has volume {outsider.volume} too. "
+            "Its earlier backups do not follow it"
+        )
         return new_owner, [str(Advice(cause, (backup,)))]
     name = outsider.service.name
     warning = (
         f"{name} uses volume {outsider.volume} too, but does not share the home of {owner}. "
-        f"Unless this deployment changes that, run `swarmd protect {spec.labels[NAMESPACE_LABEL]}`"
+        f"Unless this deployment changes that, run `swarmd protect {stack}`"
     )
     return owner, [warning]
 
@@ -306,8 +314,11 @@ def _is_settled(view: View, owner: str) -> bool:
 
 
 def _can_join(view: View, previous: ServiceSpec, spec: ServiceSpec, owner: str) -> bool:
-    """Whether a service that is alone in its home finds all its data at the owner's home."""
+    """Whether a service that is alone in its home keeps its data and copies at the owner's home."""
     if has_own_settings(spec.labels) or home_label(spec.name, 1) in view.losses():
+        return False
+    owner_service = view.service_named(owner)
+    if not (owner_service and has_same_copies(view.spec(owner_service).labels, previous.labels)):
         return False
     for operation in view.open_operations().values():
         if operation.action in REPLACING_ACTIONS and operation.service in (spec.name, owner):

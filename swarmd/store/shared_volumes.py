@@ -26,6 +26,15 @@ class Outsider(NamedTuple):
     volume: str
 
 
+class _Mounts(NamedTuple):
+    """The names of one service's local volumes."""
+
+    mounted: set[str]
+    written: set[str]
+    #: whether the service is protected, and was not deployed by `swarmd up`
+    is_of_protected_stack: bool
+
+
 def list_outsiders(view: View, members: Sequence[ServiceSpec]) -> Iterator[Outsider]:
     """Yield the services that belong in the home of `members`, once for each shared volume.
 
@@ -33,21 +42,29 @@ def list_outsiders(view: View, members: Sequence[ServiceSpec]) -> Iterator[Outsi
     """
     stack = members[0].labels.get(NAMESPACE_LABEL)
     names = {member.name for member in members}
+    home_mounts = [mounts for member in members if (mounts := _read_mounts(member))]
     for service in view.services_in(stack) if stack else ():
         other = view.spec(service)
         if other.name in names or is_one_off(other.labels):
             continue
-        volumes = {name for member in members for name in _list_shared_volumes(member, other)}
+        if (other_mounts := _read_mounts(other)) is None:
+            continue
+        volumes = {name for mounts in home_mounts for name in _list_shared(mounts, other_mounts)}
         for volume in sorted(volumes):
             yield Outsider(service, volume)
 
 
-def _list_shared_volumes(first: ServiceSpec, second: ServiceSpec) -> set[str]:
-    """Return the volumes that both specs mount, and to which one of them writes."""
-    specs = (first, second)
-    if not any(is_protected(spec.labels) and not is_compose(spec) for spec in specs):
+def _read_mounts(spec: ServiceSpec) -> _Mounts | None:
+    """Return the local volumes of a spec, or None if it has none."""
+    mounted = {name for name in list_local_volumes(spec) if ".Service." not in name}
+    if not mounted:
+        return None
+    written = {mount.source.removesuffix(REPLICA_SUFFIX) for mount in list_kept_mounts(spec)}
+    return _Mounts(mounted, written, is_protected(spec.labels) and not is_compose(spec))
+
+
+def _list_shared(first: _Mounts, second: _Mounts) -> set[str]:
+    """Return the volumes that both services mount, and to which one of them writes."""
+    if not (first.is_of_protected_stack or second.is_of_protected_stack):
         return set()
-    mounts = (mount for spec in specs for mount in list_kept_mounts(spec))
-    written = {mount.source.removesuffix(REPLICA_SUFFIX) for mount in mounts}
-    shared = written & list_local_volumes(first) & list_local_volumes(second)
-    return {name for name in shared if ".Service." not in name}
+    return first.mounted & second.mounted & (first.written | second.written)

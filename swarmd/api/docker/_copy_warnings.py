@@ -15,7 +15,7 @@ from swarmd.model.settings import BACKUP, failover_max_loss
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.storage.coverage import describe_unmirrored_mounts, describe_unsaved_mounts
 from swarmd.model.storage.homes import describe_failover_cost, describe_lost_protection
-from swarmd.model.storage.protection import is_protected, strip_added_settings
+from swarmd.model.storage.protection import has_same_copies, strip_added_settings
 from swarmd.model.storage.volumes import MIRROR, PROTECTED, SHARED_HOME
 from swarmd.store.view import View
 from swarmd.volumes.repository import NO_REPOSITORY, location_of
@@ -34,10 +34,10 @@ def _describe_mirror(view: View, old: ServiceSpec | None, new: ServiceSpec) -> I
         yield f"{new.name} stops once, briefly, unless its volumes are in a pool already"
 
 
-def _drop_passed_settings(old: ServiceSpec, new: ServiceSpec) -> ServiceSpec:
+def _drop_passed_settings(view: View, old: ServiceSpec, new: ServiceSpec) -> ServiceSpec:
     """Return the old spec without the copies that the owner of its new home makes from now on."""
-    has_other_owner = new.labels.get(SHARED_HOME, new.name) != new.name
-    if has_other_owner and is_protected(new.labels):
+    owner = view.service_named(new.labels.get(SHARED_HOME, new.name))
+    if owner and owner.name != new.name and has_same_copies(view.spec(owner).labels, old.labels):
         return replace(old, labels=strip_added_settings(old.labels))
     return old
 
@@ -45,7 +45,7 @@ def _drop_passed_settings(old: ServiceSpec, new: ServiceSpec) -> ServiceSpec:
 def describe_copies(view: View, old: ServiceSpec | None, new: ServiceSpec) -> Iterator[str]:
     """Warnings about backups, mirrors and fail-overs."""
     if old:
-        yield from describe_lost_protection(_drop_passed_settings(old, new), new)
+        yield from describe_lost_protection(_drop_passed_settings(view, old, new), new)
     if new.labels.get(BACKUP) and not location_of(view):
         yield NO_REPOSITORY
     else:

@@ -75,6 +75,12 @@ def has_own_settings(labels: _Labels) -> bool:
     return any(key.startswith((*_DEFAULTS, MOVE_AFTER)) for key in strip_protection(labels))
 
 
+def has_same_copies(owner_labels: _Labels, labels: _Labels) -> bool:
+    """Whether the owner of a home has each setting that the protection has added to `labels`."""
+    added = _read_settings(labels, _ADDED_LABEL)
+    return all(owner_labels.get(key) == labels.get(key) for key in added)
+
+
 def add_protection(specs: Mapping[str, Spec], protection: Protection) -> dict[str, dict[str, str]]:
     """Return the labels of these specs with the protection.  Their own settings win."""
     new_labels = {name: strip_protection(spec.get("Labels", {})) for name, spec in specs.items()}

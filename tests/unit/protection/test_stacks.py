@@ -268,6 +268,17 @@ def test_two_homes_that_a_deployment_cannot_join_are_left_to_protect(hosts: Blog
     blog.survive()
 
 
+def test_a_service_does_not_join_a_home_without_its_mirror(hosts: Blog) -> None:
+    blog = hosts
+    make_two_homes(blog, "==")
+    unmirrored = WEB | {"deploy": {"labels": {MIRROR: ""}}}
+    deploy(blog, db=DB, web=unmirrored)
+    warnings = deploy(blog, db=DB_WITH_FILES, web=unmirrored)
+    assert blog.labels("db")[SHARED_HOME] == "blog_db"
+    assert blog.labels("db").keys() >= COPIES
+    assert "swarmd protect blog" in find_commands(warnings)
+
+
 def test_a_backup_under_a_name_that_has_other_data_is_not_promised(stack: Blog) -> None:
     blog = stack
     blog.run(f"{PROTECT} blog")
