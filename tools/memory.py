@@ -29,8 +29,9 @@ from tools import imports
 #: Git ignores it, so a fresh clone remembers nothing.
 FOLDER = Path(".passed")
 _TEST_FILE = re.compile(r"tests/(.*/)?(test_[^/]*|[^/]*_test)\.py")
-_DURATIONS = "tests/durations.json"
-_MANUAL = re.compile(r"docs/.*|[^/]*\.md|benchmarks/README\.md")
+#: Measured figures, which only the tests of the house and of the tools read.
+_FIGURES = {"tests/durations.json", "benchmarks/README.md"}
+_MANUAL = re.compile(r"docs/.*|[^/]*\.md")
 _NAMES_A_PAGE = re.compile(r"\.md\b|\bdocs\b")
 _READ_THE_WHOLE_TREE = ("tests/house/", "tests/unit/tools/")
 #: It installs the project, whose description is the README.
@@ -120,7 +121,7 @@ def take_fingerprints(root: Path) -> dict[str, str]:
     contents = {name: _digest_file(root / name) for name in _list_source(root)}
     tests = {name: contents[name] for name in contents if _TEST_FILE.fullmatch(name)}
     manual = {name: contents[name] for name in contents if _MANUAL.fullmatch(name)}
-    others = sorted(contents.keys() - tests.keys() - manual.keys() - {_DURATIONS})
+    others = sorted(contents.keys() - tests.keys() - manual.keys() - _FIGURES)
     of_code = _digest({name: contents[name] for name in others}, _describe_surroundings(root))
     of_code_and_manual = _digest(of_code, manual)
     of_all = _digest(of_code, contents)

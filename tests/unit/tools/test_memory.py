@@ -52,7 +52,7 @@ def find_changed(root, before):
         ("tests/durations.json", {HOUSE}),
         ("docs/page.md", {READER, HOUSE}),
         ("README.md", {READER, HOUSE}),
-        ("benchmarks/README.md", {READER, HOUSE}),
+        ("benchmarks/README.md", {HOUSE}),
         ("tests/guide.py", ALL),
         ("swarmd/main.py", ALL),
         ("swarmd/new.py", ALL),
