@@ -41,9 +41,11 @@ def list_outsiders(view: View, members: Sequence[ServiceSpec]) -> Iterator[Outsi
     Two services of `swarmd up` do not count, because it gives them one home itself.
     """
     stack = members[0].labels.get(NAMESPACE_LABEL)
+    if not stack:
+        return
     names = {member.name for member in members}
     home_mounts = [mounts for member in members if (mounts := _read_mounts(member))]
-    for service in view.services_in(stack) if stack else ():
+    for service in view.services_in(stack):
         other = view.spec(service)
         if other.name in names or is_one_off(other.labels):
             continue
