@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from swarmd.dispatcher.nodes import ENGINE_AWAY, ENGINE_GRACE
 from swarmd.dispatcher.scheduler.data_steps import advise_reaching
-from swarmd.health.problem import CERTAIN, PLANNED, Facts, Finding, Problem, Topic, Undecided
+from swarmd.health.problem import BRIEF, CERTAIN, PLANNED, Facts, Finding, Problem, Topic, Undecided
 from swarmd.health.stranded import assess_slots
 from swarmd.lib.advice import NextStep
 from swarmd.lib.golang import size_text
@@ -283,14 +283,18 @@ def _find_disk_problem(node: Node, facts: Facts) -> Iterator[Finding]:
                 command = f"docker image rm {unrecorded_images.detail}"
         if not command.startswith("swarmd"):
             command += f"    # on {quote_word(_name_node(node))}"
+        is_critical = percent >= _CRITICAL_PERCENT
         yield Problem(
             key=key,
             topic=Topic.DISK,
-            severity=Severity.CRITICAL if percent >= _CRITICAL_PERCENT else Severity.WARNING,
+            severity=Severity.CRITICAL if is_critical else Severity.WARNING,
             title=f"the disk of {_name_node(node)} is {percent}% full",
             cause=f"{size_text(max(0, disk.total_bytes - disk.used_bytes))} are free for images, "
             "volumes and logs" + cause,
             command=command,
+            # Writes may already fail, and the reading can be 40 seconds old.  With a longer grace
+            # time, receivers would not hear of the cause within a minute.
+            grace=CERTAIN if is_critical else BRIEF,
             node_id=node.id,
             is_full=True,
             outlook="Make room there",

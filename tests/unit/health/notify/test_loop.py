@@ -287,6 +287,20 @@ def test_bad_input_is_refused_with_its_cause(shop: Shop) -> None:
     assert not shop.view.receivers()
 
 
+@pytest.mark.parametrize("delay_s", range(0, 30, 4))
+def test_a_full_disk_is_told_within_a_minute(shop: Shop, monkeypatch, delay_s: int) -> None:
+    """That holds whenever it fills between two of the leader's readings."""
+
+    async def measure(*_: object) -> DiskSpace:
+        return DiskSpace(used_bytes=100, total_bytes=100)
+
+    add(shop)
+    shop.wait(30 + delay_s)
+    monkeypatch.setattr(shop.swarm.third.daemon._ports.meters, "disk", measure)
+    shop.wait(60)
+    assert titles(shop) == ["the disk of h3 is 100% full"]
+
+
 def test_a_disk_is_measured_again_before_its_all_clear(shop: Shop, monkeypatch) -> None:
     async def measure(*_: object) -> DiskSpace:
         return DiskSpace(used_bytes=used, total_bytes=100)
