@@ -129,7 +129,10 @@ class Database:
 
 
 def _parse_rate(output: str) -> float:
-    return float(re.findall(r"tps = ([\d.]+)", output)[-1])
+    rates = re.findall(r"tps = ([\d.]+)", output)
+    if not rates:  # pgbench counts the time in which it connects, and still exits with 0
+        raise SystemExit(f"pgbench has finished no transaction: raise --seconds\n{output}")
+    return float(rates[-1])
 
 
 def _run_pgbench(database: Database, directory: str, seconds: int) -> float:

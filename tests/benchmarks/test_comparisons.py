@@ -13,7 +13,7 @@ RUNS = {
     ),
     "deploy": ("--replicas=1 --rounds=1 --connected=1", "swarm mode # # # # (# to #)"),
     "mirrors": (
-        "--small=4 --large=8 --seconds=1 --rounds=1 --deaths=0",
+        "--small=4 --large=8 --seconds=5 --rounds=1 --deaths=0",
         "its restore: # s, bare # s: # x",
     ),
     "routes": ("--seconds=1 --rounds=1 --changes=1 --services=1", "a third task answers # s"),
