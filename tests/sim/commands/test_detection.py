@@ -1,0 +1,191 @@
+"""The seeds of the real commands find planted bugs, and the faults of earlier releases."""
+
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from swarmd.lib.advice import NextStep
+from tests.house.tree import ROOT
+from tests.real.versions import LATEST, LEVEL_9, SOURCE, unpacked
+from tests.sim.commands import sequences
+from tests.sim.commands.sequences import draw, run, search, shrink
+
+pytestmark = pytest.mark.striped
+
+#: The faults of 0.4.0: the steps that each needs, so that hopeless seeds are skipped, and its words.
+RELEASED_FAULTS = {
+    "a rollback across a rename starts on an old copy": (
+        "^[^;]*rename remove;move db;swarmd stack rollback",
+        "lacks row .* of blog_data",
+    ),
+    "a pruned database starts empty": (
+        "^swarmd (stop|down);prune home system;swarmd .up.",
+        "lacks row 00000 of blog_data",
+    ),
+    "a preview writes to production's volume": ("-p pr-1", "two servers.*pr-1_db"),
+}
+
+#: The false promises of 0.5.0, likewise.  Its simulator knows no sizes and no keys.
+_OLD_WEAR = "(;(build|prune|damage|swarmd|back_up)[^;]*)"
+FALSE_PROMISES = {
+    "a rebuild leaves a mirrored project down": (
+        "protect(;(prune|swarmd|back_up)[^;]*)*;back_up_notes;disaster all",
+        "db has not returned .* all hosts",
+    ),
+    "a backup counts although its trial has failed": (
+        f"placement(;promote)?{_OLD_WEAR}*;swarmd volume backup[^;]*;damage;disaster host db",
+        "db has not returned .* its host's death",
+    ),
+    "a mirror lacks its image": (
+        f"promote;protect;build db{_OLD_WEAR}*;disaster host db",
+        "db has not returned .* its host's death",
+    ),
+    "the only copy of an image dies with its host": (
+        f"(placement|promote|protect);build web{_OLD_WEAR}*;disaster host web",
+        "web has not returned",
+    ),
+}
+
+#: Bugs in the care of unprotected data: what is replaced and by what, a seed, and its words.
+PLANTED = {
+    "a slot forgets its node": (
+        "swarmd.dispatcher.scheduler.local_volumes.find_record",
+        lambda *_: None,
+        14,
+        "lacks row",
+    ),
+    "status is silent about left data": (
+        "swarmd.health.left_data.follows_volumes",
+        lambda _: False,
+        14,
+        "no advice names",
+    ),
+    "a return moves nothing": (
+        "swarmd.model.storage.slot_volumes.SlotVolumes.return_to",
+        lambda record, *_: record.accept(),
+        14,
+        "has not brought",
+    ),
+    "a stack file ends the home that a take-over has given": (
+        "swarmd.api.docker.services.KEPT_LABELS",
+        (),
+        11,
+        "lacks row",
+    ),
+    "the empty volume is protected": (
+        "swarmd.volumes.protection.new_homes.HomeFinder._check_left_data",
+        lambda *_: None,
+        28,
+        "protection without its rows",
+    ),
+}
+
+#: Bugs in the advice, likewise, with the steps that meet them.
+PLANTED_IN_ADVICE = {
+    "a problem has no step": (
+        "swarmd.health.hosts._add_first_step",
+        lambda _view, _node, outage: outage,
+        "kill other",
+        "no advice for this problem",
+    ),
+    "a step changes nothing": (
+        "swarmd.api.extensions._chosen_copy._make_only_home",
+        lambda *_: [],
+        "move db;swarmd stop;prune home system;wait 70",
+        "the advice does not end this",
+    ),
+    "a step hides its loss": (
+        "swarmd.dispatcher.scheduler.misplaced_data.advise_accepting",
+        lambda slot, purpose: NextStep(purpose, ("swarmd", "volume", "accept-loss", slot)),
+        "swarmd stop;prune home system;swarmd start --wait-timeout 20",
+        "lacks row",
+    ),
+}
+
+_RECOVERY = "swarmd.volumes.recovery"
+#: Bugs in the forecast: what is replaced and by what, the steps that each needs, and its words.
+PLANTED_IN_FORECAST = {
+    "it ignores a failed trial": (
+        f"{_RECOVERY}._list_backup_failures",
+        lambda *_: iter(()),
+        "placement;protect;damage;[^;]*;[^;]*;disaster all",
+        "has not returned as forecast|command of the forecast",
+    ),
+    "it understates the loss": (
+        f"{_RECOVERY}._estimate_loss",
+        lambda *_: 0,
+        "promote;protect;(?!.*(damage|revoke)).*disaster host db",
+        "lacks row",
+    ),
+    "it doubts every mirror": (
+        f"{_RECOVERY}._list_mirror_failures",
+        lambda view, *_: iter(["it is a mirror"] if view.service_named("notes") else []),
+        "promote;protect;(?!.*(damage|revoke)).*back_up_notes.*disaster host",
+        "doubts a sound project",
+    ),
+}
+
+
+@pytest.mark.parametrize(("pattern", "words"), RELEASED_FAULTS.values(), ids=RELEASED_FAULTS)
+def test_the_seeds_find_a_fault_of_the_release(pattern: str, words: str, tmp_path: Path) -> None:
+    assert "blog_data" in search_with(LEVEL_9, pattern, words, tmp_path)
+
+
+@pytest.mark.parametrize(("pattern", "words"), FALSE_PROMISES.values(), ids=FALSE_PROMISES)
+def test_the_disasters_find_a_false_promise(pattern: str, words: str, tmp_path: Path) -> None:
+    assert "has not returned as forecast" in search_with(LATEST, pattern, words, tmp_path)
+
+
+def search_with(version: Path, pattern: str, words: str, folder: Path) -> str:
+    """The first such failure with the code of that version, or the last line of an error."""
+    code = unpacked(version / SOURCE, folder)
+    program = "import sys; from tests.sim.commands.sequences import search; sys.exit(search(*sys.argv[1:]) or 2)"
+    done = subprocess.run(
+        [sys.executable, "-c", program, pattern, words],
+        cwd=code,
+        env=os.environ | {"PYTHONPATH": f"{code}:{ROOT}"},
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    assert done.returncode == 1, "no seed has failed"
+    return done.stderr.splitlines()[-1]
+
+
+@pytest.mark.parametrize(("target", "bug", "seed", "words"), PLANTED.values(), ids=PLANTED)
+def test_a_seed_finds_a_planted_bug(
+    target: str, bug: object, seed: int, words: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(target, bug)
+    assert words in run(seed, draw(seed), only=words)
+
+
+@pytest.mark.parametrize(
+    ("target", "bug", "steps", "words"), PLANTED_IN_ADVICE.values(), ids=PLANTED_IN_ADVICE
+)
+def test_the_reader_finds_a_bug_in_the_advice(
+    target: str, bug: object, steps: str, words: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(target, bug)
+    assert words in run(1, steps.split(";"))
+
+
+@pytest.mark.parametrize(
+    ("target", "bug", "pattern", "words"), PLANTED_IN_FORECAST.values(), ids=PLANTED_IN_FORECAST
+)
+def test_a_disaster_finds_a_bug_in_the_forecast(
+    target: str, bug: object, pattern: str, words: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(target, bug)
+    assert search(pattern, words)
+
+
+def test_a_failure_shrinks_to_the_steps_that_cause_it(monkeypatch: pytest.MonkeyPatch) -> None:
+    def fail(_seed: int, steps: list[str]) -> str:
+        return "lacks a row" if {"c", "f"} <= set(steps) else "two servers" * ("c" in steps)
+
+    monkeypatch.setattr(sequences, "run_quietly", fail)
+    assert shrink(1, list("abcdefgh"), "lacks a row") == ["c", "f"]
