@@ -5,7 +5,8 @@ A spec that lacks the label `PROTECTED` therefore gets its home and its settings
 has the label comes from a client that knows about protection, such as `swarmd up` or `service
 update`, and stays as it is.
 
-The same holds for the volumes and homes that the take-over of a Docker swarm has added.
+The same holds for the volumes and homes that the take-over of a Docker swarm has added, and for
+the homes that a stack file has inherited from `swarmd up`.
 """
 
 from collections.abc import Iterator, Sequence
@@ -133,7 +134,7 @@ def _drop_outdated_exception(
 
 
 def _keep_volumes(stored: ServiceSpec | None, sent: ServiceSpec) -> Kept:
-    """Keep the volumes that swarmd has named, and the home that a take-over has assigned."""
+    """Keep the volumes that swarmd has named, and the home from a take-over or from `up`."""
     if stored is None or is_compose(stored) or is_compose(sent):
         return Kept(sent)
     if ADOPTED_LABEL in sent.labels or KEPT_HOME in sent.labels:

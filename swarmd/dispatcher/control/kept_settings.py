@@ -111,11 +111,15 @@ def keep_project_home(current: ServiceSpec, spec: ServiceSpec) -> ServiceSpec:
     """Return the spec that a service of `swarmd up` gets when a stack file takes it back.
 
     That change replaces the service's tasks, and without their home they might start on empty
-    volumes.
+    volumes.  A home that the file lacks gets the label `KEPT_HOME`, so that later deployments keep
+    it too.
     """
     if is_compose(spec) or not is_compose(current):
         return spec
-    return keep_data_settings({spec.name: spec}, [current], None)[spec.name]
+    kept = keep_data_settings({spec.name: spec}, [current], None)[spec.name]
+    if is_sticky(kept.labels) and not is_sticky(spec.labels):
+        return add_labels(kept, {KEPT_HOME: "yes"})
+    return kept
 
 
 def keep_named_volumes(current: ServiceSpec, spec: ServiceSpec) -> ServiceSpec:

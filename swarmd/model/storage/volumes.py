@@ -23,8 +23,8 @@ FAILOVER_MAX_LOSS = "swarmd.failover-max-loss"
 MIRROR = "swarmd.mirror"
 #: Marks the services of a stack that `swarmd protect` covers; see `protection`.
 PROTECTED = "io.swarmd.protected"
-#: Marks a service that the take-over of a Docker swarm has made sticky.  A deployment keeps the
-#: label.
+#: Marks a service that is sticky although its stack file does not say so.  It has its home from
+#: the take-over of a Docker swarm, or from `swarmd up`.  A deployment keeps the label.
 KEPT_HOME = "io.swarmd.kept-home"
 #: The suffix of a volume that each replica has for itself.  The first replica gets the plain name.
 REPLICA_SUFFIX = '{{if ne .Task.Slot "1"}}..{{.Task.Slot}}{{end}}'

@@ -7,7 +7,7 @@ import pytest
 
 from swarmd.api.message import Request
 from swarmd.model.deployment.rollout import SAVE_BEFORE_RELEASE
-from swarmd.model.settings import BACKUP, STICKY
+from swarmd.model.settings import BACKUP, STICKY, home_label
 from swarmd.model.spec import UpdateOrder
 from swarmd.model.storage.volumes import FAILOVER_MAX_LOSS, MIRROR, PROTECTED, SHARED_HOME
 from swarmd.model.user import Caller, Rights, UserRole
@@ -15,6 +15,7 @@ from swarmd.sim.workloads.client import Client
 from swarmd.sim.workloads.data import set_up_backups
 from swarmd.store.saves import find_data
 from tests.advice import find_commands
+from tests.sim.commands import docker
 from tests.unit.protection.conftest import DB, PROTECT, UP, WEB, Blog
 
 pytestmark = pytest.mark.data
@@ -69,6 +70,75 @@ def test_a_stack_file_takes_a_project_back_on_the_node_with_its_data(one_host: B
         blog.user.wait(20)
         assert blog.find_host("db") is host
         assert "a row" in blog.read("db", "data")
+
+
+def deploy_file(blog: Blog, program: str = "swarmd", **keys: object) -> None:
+    """Deploy a stack file with two services that share a volume.  Both get the `keys`."""
+    blog.write_file(db=STACK_DB | keys, web={"volumes": ["data:/data"], **keys})
+    if program == "swarmd":
+        blog.run("swarmd stack deploy --detach --resolve-image never -c compose.yaml blog")
+    else:
+        blog.user.turn_to(blog.swarm.first)
+        ran = docker.deploy("blog")
+        assert ran.code == 0, ran.err
+    blog.user.wait(20)
+
+
+@pytest.fixture
+def project(one_host: Blog) -> Blog:
+    """An unprotected project of `up`, whose two services share a home on h2."""
+    one_host.grow()
+    one_host.run(f"swarmd node update --label-add {home_label('blog_db', 1)}=yes h2")
+    one_host.up(db=DB, web={"volumes": ["data:/data"], "restart": "always"})
+    one_host.write("db", "data", "a row")
+    return one_host
+
+
+@pytest.mark.parametrize("program", ["docker", "swarmd"])
+def test_the_home_of_up_outlasts_each_deployment_of_a_stack_file(
+    project: Blog, program: str
+) -> None:
+    blog = project
+    deploy_file(blog, program)
+    specs = [read_spec(blog, name) for name in ("db", "web")]
+    for _ in range(2):
+        deploy_file(blog, program)
+    blog.run("swarmd node update --availability drain h2")
+    blog.user.wait(60)
+    assert (blog.find_host("db"), blog.find_host("web")) == (None, None)
+    assert [read_spec(blog, name) for name in ("db", "web")] == specs
+    blog.run("swarmd node update --availability active h2")
+    assert "a row" in blog.read("db", "data")
+
+
+@pytest.mark.parametrize("sticky", ["yes", "no"])
+@pytest.mark.parametrize("is_first", [True, False], ids=["at once", "later"])
+def test_a_stack_file_that_has_had_the_label_decides_on_the_home_of_up(
+    project: Blog, sticky: str, is_first: bool
+) -> None:
+    blog = project
+    host = blog.find_host("db")
+    if not is_first:
+        deploy_file(blog)
+    deploy_file(blog, deploy={"labels": {STICKY: sticky}})
+    assert blog.labels("db")[STICKY] == sticky
+    if sticky == "yes":
+        blog.run(f"{UPDATE} --force blog_web")
+        check_home(blog, host)
+        assert blog.find_host("web") is host
+    deploy_file(blog)
+    assert not {STICKY, SHARED_HOME} & {*blog.labels("db"), *blog.labels("web")}
+
+
+def test_an_update_ends_the_home_of_up_and_a_stack_file_does_not_bring_it_back(
+    project: Blog,
+) -> None:
+    blog = project
+    deploy_file(blog)
+    blog.run(f"{UPDATE} --label-rm {STICKY} --label-rm {SHARED_HOME} blog_web")
+    assert STICKY not in blog.labels("web")
+    deploy_file(blog)
+    assert STICKY not in blog.labels("web")
 
 
 @pytest.mark.parametrize("name", ["db", "sql"])
