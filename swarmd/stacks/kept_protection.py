@@ -41,6 +41,7 @@ from swarmd.model.storage.protection import (
     has_own_settings,
     has_same_copies,
     is_protected,
+    strip_added_settings,
 )
 from swarmd.model.storage.volumes import KEPT_HOME, PROTECTED, SHARED_HOME
 from swarmd.stacks.protection import find_protection, list_last_specs
@@ -395,6 +396,14 @@ def find_inherited_home(view: View, spec: ServiceSpec) -> NodeID | None:
         return None
     nodes = _locate_data(view, home_spec)
     return nodes.pop() if len(nodes) == 1 else None
+
+
+def drop_passed_settings(view: View, old: ServiceSpec, new: ServiceSpec) -> ServiceSpec:
+    """Return the old spec without the copies that the owner of its new home makes from now on."""
+    owner = view.service_named(new.labels.get(SHARED_HOME, new.name))
+    if owner and owner.name != new.name and has_same_copies(view.spec(owner).labels, old.labels):
+        return msgspec.structs.replace(old, labels=strip_added_settings(old.labels))
+    return old
 
 
 def _add_settings(view: View, spec: ServiceSpec, protection: Protection) -> ServiceSpec:

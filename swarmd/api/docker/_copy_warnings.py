@@ -7,16 +7,14 @@ labels of one of them, the owner, decide the backups for all.
 
 from collections.abc import Iterator
 
-from msgspec.structs import replace
-
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.node import PoolState
 from swarmd.model.settings import BACKUP, failover_max_loss
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.storage.coverage import describe_unmirrored_mounts, describe_unsaved_mounts
 from swarmd.model.storage.homes import describe_failover_cost, describe_lost_protection
-from swarmd.model.storage.protection import has_same_copies, strip_added_settings
 from swarmd.model.storage.volumes import MIRROR, PROTECTED, SHARED_HOME
+from swarmd.stacks.kept_protection import drop_passed_settings
 from swarmd.store.view import View
 from swarmd.volumes.repository import NO_REPOSITORY, location_of
 
@@ -34,18 +32,10 @@ def _describe_mirror(view: View, old: ServiceSpec | None, new: ServiceSpec) -> I
         yield f"{new.name} stops once, briefly, unless its volumes are in a pool already"
 
 
-def _drop_passed_settings(view: View, old: ServiceSpec, new: ServiceSpec) -> ServiceSpec:
-    """Return the old spec without the copies that the owner of its new home makes from now on."""
-    owner = view.service_named(new.labels.get(SHARED_HOME, new.name))
-    if owner and owner.name != new.name and has_same_copies(view.spec(owner).labels, old.labels):
-        return replace(old, labels=strip_added_settings(old.labels))
-    return old
-
-
 def describe_copies(view: View, old: ServiceSpec | None, new: ServiceSpec) -> Iterator[str]:
     """Warnings about backups, mirrors and fail-overs."""
     if old:
-        yield from describe_lost_protection(_drop_passed_settings(view, old, new), new)
+        yield from describe_lost_protection(drop_passed_settings(view, old, new), new)
     if new.labels.get(BACKUP) and not location_of(view):
         yield NO_REPOSITORY
     else:

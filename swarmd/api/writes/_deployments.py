@@ -17,6 +17,8 @@ from swarmd.model.service import Service
 from swarmd.model.settings import describe_kept_settings
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.storage.homes import describe_lost_copies
+from swarmd.model.storage.volumes import SHARED_HOME
+from swarmd.stacks.kept_protection import drop_passed_settings
 from swarmd.stacks.manual_settings import find_kept_settings, list_manual_settings
 from swarmd.store.view import View
 
@@ -37,6 +39,7 @@ class ServiceDeployment:
         self.sent = sent
         self._cluster = view.cluster
         self._stored = view.spec(service)
+        self._without_passed_settings = drop_passed_settings(view, self._stored, sent)
         self._kept_settings = find_kept_settings(view, service, with_traefik(sent, view.cluster))
         manual = list_manual_settings(view, service)
         self._dropped_labels = [
@@ -85,7 +88,15 @@ class ServiceDeployment:
         old = self._stored
         new = with_traefik(self._spec, self._cluster)
         return [
-            *describe_lost_copies(old, new),
+            *self._describe_changed_copies(new),
             *describe_openings(old, new),  # routes and ports that more clients can reach
             *self._describe_dropped(),
         ]
+
+    def _describe_changed_copies(self, new: ServiceSpec) -> Iterator[str]:
+        """Warn of the copies that end, and of those that pass to the owner of another home."""
+        lost = list(describe_lost_copies(self._without_passed_settings, new))
+        yield from lost
+        if lost != list(describe_lost_copies(self._stored, new)):
+            owner = self.sent.labels[SHARED_HOME]
+            yield f"{new.name} joins the home of {owner}, which makes its copies from now on"

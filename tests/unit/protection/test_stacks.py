@@ -6,10 +6,13 @@ from functools import partial
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
 from swarmd.api.message import Request
+from swarmd.api.writes._deployments import ServiceDeployment
 from swarmd.client.http import Client
 from swarmd.deploy import protect
+from swarmd.errors import PreconditionError
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.settings import BACKUP, STICKY
 from swarmd.model.spec import UpdateOrder
@@ -17,6 +20,7 @@ from swarmd.model.storage.volumes import FAILOVER_MAX_LOSS, MIRROR, PROTECTED, S
 from swarmd.model.user import Caller, Rights, UserRole
 from swarmd.sim.workloads.client import Client as SimClient
 from swarmd.sim.workloads.data import set_up_backups
+from swarmd.stacks.kept_protection import _settle_shared_volumes
 from swarmd.store.losses import find_last_backup
 from swarmd.volumes.former_names import UNREADABLE_BACKUP, is_readable
 from swarmd.volumes.recovery import Disaster, Method, Recovery, forecast_recovery
@@ -227,6 +231,39 @@ def test_a_deployment_joins_two_homes_that_come_to_share_a_volume(hosts: Blog, o
     deploy(blog, order, db=DB_WITH_FILES, web=WEB)
     assert list_specs(blog) == specs
     blog.survive()
+
+
+def test_the_risk_of_a_join_is_not_that_the_copies_end(hosts: Blog, monkeypatch) -> None:
+    blog = hosts
+    make_two_homes(blog, "==")
+    risks = []
+    list_risks = ServiceDeployment.list_risks
+
+    def record_risks(deployment: ServiceDeployment) -> list[str]:
+        risks.extend(list_risks(deployment))
+        return list_risks(deployment)
+
+    monkeypatch.setattr(ServiceDeployment, "list_risks", record_risks)
+    blog.write_file(db=DB_WITH_FILES, web=WEB)
+    blog.run("swarmd stack deploy --detach --resolve-image never -c compose.yaml blog")
+    assert set(risks) == {"blog_db joins the home of blog_web, which makes its copies from now on"}
+
+
+def test_a_deployment_learns_nothing_of_a_home_in_another_stack(hosts: Blog) -> None:
+    blog = hosts
+    make_two_homes(blog, "!=")
+    specs = list_specs(blog)
+    stored = specs["blog_db"]
+    spec = replace(stored, task_template=specs["blog_web"].task_template)
+    with pytest.raises(PreconditionError, match="but blog_web has volume blog_files on"):
+        _settle_shared_volumes(blog.view, stored, stored, spec)
+
+    place = f"--constraint node.id=={blog.find_host('db').node_id}"
+    home = f"--sticky --label {SHARED_HOME}=shop_db --label {NAMESPACE_LABEL}=shop"
+    blog.run(f"{CREATE} --name shop_db {home} {place} --mount src=shop_data,dst=/data busybox")
+    blog.user.wait(20)
+    spec = replace(spec, labels={**spec.labels, SHARED_HOME: "shop_db"})
+    assert _settle_shared_volumes(blog.view, stored, stored, spec) == ("shop_db", [])
 
 
 def test_a_volume_on_another_node_is_refused_until_the_homes_meet(hosts: Blog) -> None:
