@@ -29,7 +29,12 @@ from swarmd.volumes import status
 from swarmd.volumes.former_names import is_readable
 from swarmd.volumes.lookups import homes_of, sharers
 from swarmd.volumes.protection.homes import list_placed_tasks
-from swarmd.volumes.recovery import Disaster, find_earlier_backup, forecast_recovery
+from swarmd.volumes.recovery import (
+    Disaster,
+    find_earlier_backup,
+    forecast_recovery,
+    may_have_only_moved,
+)
 from swarmd.volumes.repository import (
     describe_repository_failure,
     find_repository_failures,
@@ -182,6 +187,10 @@ def advise_choosing_data(
     if failure and not is_key_refusal(backup.location, failure):
         doubtful = restore._replace(purpose=f"{restore.purpose}, although its trial has failed")
         return keep, doubtful
+    if may_have_only_moved(view, service, slot):
+        # Without `--allow-empty`, the node still refuses a volume that was emptied since the move.
+        args = ("swarmd", "volume", "backup", subject)
+        return keep._replace(purpose=f"{keep.purpose}, if it was only moved", args=args), restore
     return restore, keep
 
 

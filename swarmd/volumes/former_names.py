@@ -121,6 +121,8 @@ def _make_inherited_record(
         queued_at=now,
         since=min(backup.at, now),
         volumes=former.volumes,
+        # An attempt that has failed may have read other volumes than those of `backup`.
+        source_stamps=former.source_stamps if former.phase is Phase.DONE else (),
         mode=backup.mode,
         backup=replace(backup, former_names=latest_names),
     )

@@ -363,6 +363,23 @@ def find_earlier_backup(view: View, service: Service, slot: int, home: Node) -> 
     return backup if backup and _is_of_earlier_volumes(view, place, backup) else None
 
 
+def may_have_only_moved(view: View, service: Service, slot: int) -> bool:
+    """Return whether moves alone can explain why the volumes look newer than their last backup.
+
+    That is likely if the backup has read volumes with the same records, and a move has made their
+    current copies.  It is not certain, because only the last move is stored: before that, a user
+    may have chosen other data for them.
+    """
+    label = home_label(service.name, slot)
+    backup = view.operations().get(operation_id(service.name, slot, Action.BACKUP))
+    move = view.operations().get(operation_id(service.name, slot, Action.MOVE))
+    if backup is None or move is None or backup.phase is not Phase.DONE or label in view.losses():
+        return False
+    saved_ids = {stamp.id for stamp in backup.source_stamps}
+    moved = {stamp.id: stamp.generation for stamp in move.new_stamps if stamp.id in saved_ids}
+    return all(moved.get(record.id) == record.generation for record in view.volumes_of_home(label))
+
+
 def _describe_outdated_backup(view: View, slot: _Slot, backup: Backup) -> str:
     if not is_readable(view, slot.service, slot.number, backup):
         return UNREADABLE_BACKUP

@@ -52,3 +52,42 @@ def test_a_new_owner_gets_the_backup_of_one_that_has_no_volumes_any_more(one_hos
     assert find_last_backup(blog.view, ("blog_db", 1)).id == backup.id
     blog.run("swarmd volume restore blog_db")
     assert "a row" in blog.read("db", "data")
+
+
+@pytest.mark.parametrize(("first_name", "last_host"), [("db", "h1"), ("db", "h3"), ("old", "h3")])
+def test_the_first_advice_after_two_moves_keeps_the_newer_writes(
+    one_host: Blog, first_name: str, last_host: str
+) -> None:
+    blog = one_host
+    redeploy_after_backup(blog, first_name, "swarmd down")
+    backup, restore, *_ = advise_after_moves(blog, "h2", last_host)
+    assert restore == "swarmd volume restore blog_db.1"
+    blog.run(backup)
+    assert "a new row" in blog.read("db", "data")
+    assert DOUBT not in blog.run("swarmd status")
+
+
+@pytest.mark.parametrize("hosts", [("h2",), ("h2", "h3")])
+def test_the_first_advice_for_removed_volumes_is_a_restore_after_moves_too(
+    one_host: Blog, hosts: tuple[str, ...]
+) -> None:
+    blog = one_host
+    redeploy_after_backup(blog, "db", "swarmd down --volumes --yes")
+    blog.run(advise_after_moves(blog, *hosts)[0])
+    assert "a row" in blog.read("db", "data")
+
+
+def redeploy_after_backup(blog: Blog, first_name: str, removal: str) -> None:
+    blog.up(**{first_name: DB})
+    blog.write(first_name, "data", "a row")
+    blog.run(PROTECT)
+    blog.run(removal)
+    blog.up(db=DB)
+    blog.write("db", "data", "a new row")
+
+
+def advise_after_moves(blog: Blog, *hosts: str) -> list[str]:
+    blog.grow("worker")
+    for host in hosts:
+        blog.run(f"swarmd volume move blog_db {host}")
+    return find_commands(blog.run("swarmd status").partition(DOUBT)[2])
