@@ -90,6 +90,8 @@ def keep_protection(view: View, stack: str, stored: ServiceSpec | None, sent: Se
     Raises PreconditionError if the service would have its data on two nodes.
     """
     protection = find_protection(view, stack)
+    if not protection and stored is None:
+        return _join_kept_home(view, stack, sent)
     if not protection or sent.mode.kind is ModeKind.GLOBAL:
         return _keep_volumes(stored, sent)
     spec = add_labels(sent, {NAMESPACE_LABEL: stack})
@@ -143,6 +145,22 @@ def _keep_volumes(stored: ServiceSpec | None, sent: ServiceSpec) -> Kept:
     if keep_named_volumes(stored, sent) is sent and KEPT_HOME not in stored.labels:
         return Kept(sent)
     spec = keep_data_settings({sent.name: sent}, [stored], None)[sent.name]
+    return Kept(spec, list(_describe_kept_volumes(sent, spec)))
+
+
+def _join_kept_home(view: View, stack: str, sent: ServiceSpec) -> Kept:
+    """Put a new service, such as a renamed one, at the kept home whose volume it mounts."""
+    names = list_local_volumes(sent)
+    sharers = [
+        other
+        for other in map(view.spec, view.services_in(stack))
+        if KEPT_HOME in other.labels
+        and other.labels.get(SHARED_HOME)
+        and names & list_local_volumes(other)
+    ]
+    if not sharers or _has_slot_volumes(sent):
+        return Kept(sent)
+    spec = keep_data_settings({sent.name: sent}, sharers, None)[sent.name]
     return Kept(spec, list(_describe_kept_volumes(sent, spec)))
 
 

@@ -130,6 +130,22 @@ def test_a_stack_file_that_has_had_the_label_decides_on_the_home_of_up(
     assert not {STICKY, SHARED_HOME} & {*blog.labels("db"), *blog.labels("web")}
 
 
+def test_a_renamed_service_returns_to_the_home_of_up(project: Blog) -> None:
+    blog = project
+    host = blog.find_host("db")
+    place = f"--constraint node.hostname=={host.name}"
+    blog.run(f"swarmd service create --no-resolve-image --name load --replicas 3 {place} busybox")
+    for _ in range(2):
+        deploy_file(blog, "docker")
+    blog.write_file(sql=STACK_DB, web={"volumes": ["data:/data"]}, cache={})
+    for _ in range(2):
+        assert docker.deploy("blog").code == 0
+        blog.user.wait(30)
+        assert blog.find_host("sql") is blog.find_host("web") is host
+        assert "a row" in blog.read("sql", "data")
+        assert STICKY not in blog.labels("cache")
+
+
 def test_an_update_ends_the_home_of_up_and_a_stack_file_does_not_bring_it_back(
     project: Blog,
 ) -> None:
