@@ -9,6 +9,7 @@ of an order, authorization or certificate gets 404, as from a replica that lags.
 import contextlib
 import http.client
 import json
+import os
 import ssl
 import sys
 import threading
@@ -60,7 +61,8 @@ class Handler(BaseHTTPRequestHandler):
     def do_POST(self) -> None:
         body = self.rfile.read(int(self.headers["Content-Length"] or 0))
         status, headers, data = respond(self.command, self.path, body)
-        print(status, self.path, flush=True)  # noqa: T201 - the test reads it
+        # The test reads this line.  `print` may write it in parts, between those of other threads.
+        os.write(sys.stdout.fileno(), f"{status} {self.path}\n".encode())
         self.send_response_only(status)
         for name, value in headers:
             if name.lower() not in ("content-length", "transfer-encoding", "connection"):
