@@ -147,7 +147,9 @@ DIFFERENCES = {
     },
     "`Upgrade: h2c`": {"upgrade to h2c": {"task upgrade": None}},
     "redirects": {"redirect of GET": {"status": 308}, "GET to www": {"status": 307}},
-    "headers over the limit": {"task: huge-cookies": {"status": 502}},
+    "an answer whose headers exceed `--max-header-size`, about 32 KiB by default": {
+        "task: huge-cookies": {"status": 502}
+    },
     "compression": {"gzip of events": {"client content-encoding": None, "client vary": None}},
     "no task takes the connection": {"nothing listens": {"status": 503}},
     "a task's answer is invalid": {
