@@ -1,0 +1,37 @@
+"""Sequences of the real commands after which the advice has once led nowhere."""
+
+import re
+
+import pytest
+
+from tests.sim.commands.sequences import draw, run
+
+pytestmark = pytest.mark.data
+
+#: Advice that did not end its trouble: a seed, and how many of its steps lead there.
+DEAD_ENDS = {
+    "an app needs a grant for the image of its take-over": (9, 9),
+    "a failed save takes back the service whose loss was to be accepted": (41, 19),
+    "a pruned old copy is offered, and so is a move without the data": (68, 16),
+    "the owner of a home is removed while its volume is gone": (69, 23),
+    "a release waits for the save of a host that is down": (70, 16),
+    "a stopped orphan is saved and restored beside its successor": (77, 17),
+    "a one-off command waits for a host that is down": (81, 10),
+    "a renamed service cannot be stopped on a host that is down": (82, 15),
+    "a hand-back misses a volume whose loss was accepted": (192, 12),
+    "a stack file gives two protected homes one volume": (238, 32),
+    "a restore is offered to one of two homes that share a volume": (126, 36),
+}
+
+
+@pytest.mark.parametrize(("seed", "count"), DEAD_ENDS.values(), ids=DEAD_ENDS)
+def test_advice_that_was_a_dead_end(seed: int, count: int) -> None:
+    assert run(seed, draw(seed)[:count]) == ""
+
+
+def test_advice_leads_out_of_a_failed_save(capsys: pytest.CaptureFixture[str]) -> None:
+    assert run(203, draw(203)[:18]) == ""
+    story = capsys.readouterr().out
+    assert "the user follows: try the save again" in story
+    assert "the user follows: mount blog_data in blog_web too" in story
+    assert not re.search(r"\$ swarmd volume restore.*\n.*lost patience", story)
