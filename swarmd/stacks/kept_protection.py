@@ -150,18 +150,31 @@ def _keep_volumes(stored: ServiceSpec | None, sent: ServiceSpec) -> Kept:
 
 def _join_kept_home(view: View, stack: str, sent: ServiceSpec) -> Kept:
     """Put a new service, such as a renamed one, at the kept home whose volume it mounts."""
-    names = list_local_volumes(sent)
-    sharers = [
-        other
-        for other in map(view.spec, view.services_in(stack))
-        if KEPT_HOME in other.labels
-        and other.labels.get(SHARED_HOME)
-        and names & list_local_volumes(other)
-    ]
-    if not sharers or _has_slot_volumes(sent):
+    home_spec = _find_kept_home_spec(view, stack, sent)
+    if home_spec is None or is_sticky(sent.labels) or _has_slot_volumes(sent):
         return Kept(sent)
-    spec = keep_data_settings({sent.name: sent}, sharers, None)[sent.name]
+    spec = keep_data_settings({sent.name: sent}, [home_spec], None)[sent.name]
+    if not is_sticky(spec.labels):
+        return Kept(sent)
+    if view.service_named(home_spec.name) is None:
+        spec = put_at_home(spec, _choose_owner(view, spec, home_spec))
+    spec = add_labels(spec, {KEPT_HOME: "yes"})
     return Kept(spec, list(_describe_kept_volumes(sent, spec)))
+
+
+def _find_kept_home_spec(view: View, stack: str, sent: ServiceSpec) -> ServiceSpec | None:
+    """Return the spec that shares a volume with `sent`, and has a home that no stack file states.
+
+    That may be a service of `swarmd up` which the client has yet to update.  If no service mounts
+    the volume, the one that was removed last counts, because a client prunes before it creates.
+    """
+    names = list_local_volumes(sent)
+    sharers = [spec for spec in list_last_specs(view, stack) if names & list_local_volumes(spec)]
+    deployed = [spec for spec in sharers if view.service_named(spec.name)]
+    for spec in deployed or sharers[:1]:
+        if spec.labels.get(SHARED_HOME) and (KEPT_HOME in spec.labels or is_compose(spec)):
+            return spec
+    return None
 
 
 def _describe_kept_volumes(sent: ServiceSpec, spec: ServiceSpec) -> Iterator[str]:

@@ -146,6 +146,62 @@ def test_a_renamed_service_returns_to_the_home_of_up(project: Blog) -> None:
         assert STICKY not in blog.labels("cache")
 
 
+def deploy_with_docker(blog: Blog, *names: str) -> None:
+    """Deploy these services, in this order.  All mount the project's volume."""
+    blog.write_file(**{name: {"volumes": ["data:/data"]} for name in names})
+    blog.user.turn_to(blog.swarm.first)
+    ran = docker.deploy("blog", list)
+    assert ran.code == 0, ran.err
+    blog.user.wait(30)
+
+
+@pytest.mark.parametrize(
+    "steps",
+    [
+        "sql db web",
+        "sql",
+        "db;sql",
+        "db web;sql app",
+        "db web;rm;db web",
+        "db web;rm;web db",
+        "db web;rm;sql",
+        "db;drain;sql",
+    ],
+)
+def test_a_new_service_stays_with_the_volume_of_up(project: Blog, steps: str) -> None:
+    """Each step removes the stack, drains the home, or deploys the services that it names."""
+    blog = project
+    for step in steps.split(";"):
+        if step == "rm":
+            docker.remove("blog")
+            blog.user.wait(30)
+        elif step == "drain":
+            blog.run("swarmd node update --availability drain h2")
+            blog.user.wait(30)
+        else:
+            deploy_with_docker(blog, *step.split())
+    names = step.split()
+    deploy_with_docker(blog, *names)
+    blog.run("swarmd node update --availability drain h2")
+    blog.user.wait(60)
+    assert [name for name in names if blog.find_host(name)] == []
+    blog.run("swarmd node update --availability active h2")
+    assert all("a row" in blog.read(name, "data") for name in names)
+    blog.run(f"swarmd volume move blog_{names[0]} h3")
+    assert all("a row" in blog.read(name, "data") for name in names)
+    assert {blog.find_host(name).name for name in names} == {"h3"}
+
+
+def test_a_rename_does_not_bring_back_a_home_that_the_file_has_ended(project: Blog) -> None:
+    blog = project
+    deploy_with_docker(blog, "db")
+    blog.write_file(db={"volumes": ["data:/data"], "deploy": {"labels": {STICKY: "no"}}})
+    assert docker.deploy("blog").code == 0
+    blog.user.wait(30)
+    deploy_with_docker(blog, "sql")
+    assert STICKY not in blog.labels("sql")
+
+
 def test_an_update_ends_the_home_of_up_and_a_stack_file_does_not_bring_it_back(
     project: Blog,
 ) -> None:
