@@ -432,7 +432,12 @@ def find_inherited_home(view: View, spec: ServiceSpec) -> NodeID | None:
 def drop_passed_settings(view: View, old: ServiceSpec, new: ServiceSpec) -> ServiceSpec:
     """Return the old spec without the copies that the owner of its new home makes from now on."""
     owner = view.service_named(new.labels.get(SHARED_HOME, new.name))
-    if owner and owner.name != new.name and has_same_copies(view.spec(owner).labels, old.labels):
+    if owner is None or owner.name == new.name:
+        return old
+    owner_labels = view.spec(owner).labels
+    # The client chooses the owner's name, and must learn nothing about another stack.
+    is_same_stack = owner_labels.get(NAMESPACE_LABEL) == old.labels.get(NAMESPACE_LABEL)
+    if is_same_stack and has_same_copies(owner_labels, old.labels):
         return msgspec.structs.replace(old, labels=strip_added_settings(old.labels))
     return old
 

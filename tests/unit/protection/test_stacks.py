@@ -20,7 +20,7 @@ from swarmd.model.storage.volumes import FAILOVER_MAX_LOSS, MIRROR, PROTECTED, S
 from swarmd.model.user import Caller, Rights, UserRole
 from swarmd.sim.workloads.client import Client as SimClient
 from swarmd.sim.workloads.data import set_up_backups
-from swarmd.stacks.kept_protection import _settle_shared_volumes
+from swarmd.stacks.kept_protection import _settle_shared_volumes, drop_passed_settings
 from swarmd.store.losses import find_last_backup
 from swarmd.volumes.former_names import UNREADABLE_BACKUP, is_readable
 from swarmd.volumes.recovery import Disaster, Method, Recovery, forecast_recovery
@@ -264,6 +264,16 @@ def test_a_deployment_learns_nothing_of_a_home_in_another_stack(hosts: Blog) -> 
     blog.user.wait(20)
     spec = replace(spec, labels={**spec.labels, SHARED_HOME: "shop_db"})
     assert _settle_shared_volumes(blog.view, stored, stored, spec) == ("shop_db", [])
+
+
+def test_the_warnings_on_copies_reveal_no_service_of_another_stack(hosts: Blog) -> None:
+    blog = hosts
+    make_two_homes(blog, "!=")
+    old = list_specs(blog)["blog_db"]
+    new = replace(old, labels={**old.labels, SHARED_HOME: "blog_web"})
+    assert drop_passed_settings(blog.view, old, new) != old
+    foreign = replace(old, labels={**old.labels, NAMESPACE_LABEL: "shop"})
+    assert drop_passed_settings(blog.view, foreign, new) == foreign
 
 
 def test_a_volume_on_another_node_is_refused_until_the_homes_meet(hosts: Blog) -> None:
