@@ -90,7 +90,8 @@ def describe_bypass(view: View, old: ServiceSpec, new: ServiceSpec, source: str)
         example = "its uploaded files" if is_protected(new.labels) else "the volumes of its image"
         yield (
             f"{new.name} was deployed by `swarmd up`, and now loses what that had added, such as "
-            f"{example}. To undo this, run `swarmd stack rollback {stack}`"
+            f"{example}. To undo this, run `swarmd stack rollback {stack}` before any other change. "
+            f"After one, give it the revision's number from `swarmd stack history {stack}`"
         )
     branch = find_branch(view, stack)
     is_changed = old.image != new.image or old.task_template.container_spec != (

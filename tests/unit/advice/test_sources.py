@@ -284,6 +284,19 @@ def test_stack_deploy_over_a_project_is_warned(site: Site) -> None:
     assert "blog_db was deployed by `swarmd up`, and now loses" in run(site, STACK_DEPLOY)
 
 
+@pytest.mark.parametrize("has_changed", [False, True])
+def test_the_warning_of_a_stack_deploy_leads_back_to_the_project(
+    site: Site, has_changed: bool
+) -> None:
+    before = read_spec(site)
+    rollback, history = find_commands(run(site, STACK_DEPLOY).partition("To undo this")[2])[:2]
+    if has_changed:
+        run(site, f"{UPDATE} --label-add later=yes blog_db")
+        rollback += " " + min(re.findall(r"(?m)^\d+", run(site, history)))
+    run(site, f"{rollback} --no-resolve-image -d")
+    assert read_spec(site) == before
+
+
 # ---- a followed branch
 
 
