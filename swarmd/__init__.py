@@ -49,6 +49,6 @@ Each package's `__init__.py` lists its modules.
 
 from swarmd.legacy import hook
 
-__version__ = "0.6.0"
+__version__ = "0.7.0"
 
 hook.install()

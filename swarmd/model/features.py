@@ -19,6 +19,7 @@ RELEASES = {
     9: "0.4",
     10: "0.5",
     11: "0.6",
+    12: "0.7",
 }
 
 #: The level of a node that reports none.
@@ -267,3 +268,5 @@ DOMAIN_NAME_LEVEL = 11
 DUMPED_PARTS_LEVEL = 11
 #: The leader chooses the homes of a project's data.
 HOME_CHOICE_LEVEL = 11
+#: Everything that version 0.7 adds.
+LEVEL_0_7 = 12

@@ -41,7 +41,7 @@ from swarmd.raft.keys import NO_KEY, NO_KEYS, Keys, parted, with_keys
 FORMAT = 1
 #: The feature level of the newest records and fields that this code understands.  Level 1 is that
 #: of commit 435c6bd.
-FEATURE_LEVEL = 11
+FEATURE_LEVEL = 12
 #: The maximum size of a msgpack array header.
 ARRAY_HEAD_BYTES = 5
 #: The maximum number of bytes that one secret's key adds to a command.
