@@ -58,9 +58,11 @@ def doubt_key(label: str) -> str:
 def find_doubts(view: View) -> Iterator[Problem]:
     """Yield a problem for each sticky slot whose home may have old data, even if its task runs."""
     for service in view.services().values():
-        tasks = view.tasks_of(service.id).values() if is_sticky(view.spec(service).labels) else ()
+        tasks = (
+            view.tasks_of(service.id).values() if is_sticky(view.bound_spec(service).labels) else ()
+        )
         for slot in sorted({task.slot for task in tasks if task.is_wanted}):
-            if advice := advise_on_doubt(view, view.spec(service), slot):
+            if advice := advise_on_doubt(view, view.bound_spec(service), slot):
                 problem = Problem(
                     key=doubt_key(label_of(view, service, slot)),
                     topic=Topic.LOST_DATA,
@@ -93,7 +95,7 @@ def find_homes_without_data(view: View) -> Iterator[Problem]:
 
 
 def _runs_on(view: View, service: Service, label: str, node: Node) -> bool:
-    return is_sticky(view.spec(service).labels) and any(
+    return is_sticky(view.bound_spec(service).labels) and any(
         task.is_wanted and task.node_id == node.id and label_of(view, service, task.slot) == label
         for task in view.tasks_of(service.id).values()
     )
@@ -151,9 +153,9 @@ def find_unusable_volumes(view: View, now: Timestamp) -> Iterator[Problem]:
     if not blocking:
         return
     homes = set(parse_slots(label for record in blocking for label in record.homes))
-    sticky = (s for s in view.services().values() if is_sticky(view.spec(s).labels))
+    sticky = (s for s in view.services().values() if is_sticky(view.bound_spec(s).labels))
     for service in sticky:
-        spec = view.spec(service)
+        spec = view.bound_spec(service)
         owner, _ = home_slot(spec.labels, spec.name, 1)
         slots = {*range(1, spec.replicas + 1), *(slot for name, slot in homes if name == owner)}
         for slot in sorted(slots):
@@ -211,7 +213,7 @@ def find_lost_owners(view: View) -> Iterator[Problem]:
     for service in view.services().values():
         if not has_lost_owner(view, service):
             continue
-        spec = view.spec(service)
+        spec = view.bound_spec(service)
         stack = spec.labels.get(NAMESPACE_LABEL, service.name)
         if is_compose(spec):
             step = NextStep(f"deploy {stack} again, in its folder", ("swarmd", "up"))

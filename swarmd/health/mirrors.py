@@ -70,7 +70,7 @@ def find_mirror_problems(
 
 def describe_mirrors(view: View, service: Service, now: Timestamp) -> Iterator[str]:
     """Yield where the service's home is mirrored to and how recently, for `service explain`."""
-    owner, _ = home_slot(view.spec(service).labels, service.name, 1)
+    owner, _ = home_slot(view.bound_spec(service).labels, service.name, 1)
     for mirrored_service, mirror, home in _list_mirrors(view):
         if mirrored_service.name != owner:
             continue
@@ -87,7 +87,7 @@ def describe_mirrors(view: View, service: Service, now: Timestamp) -> Iterator[s
         if missing := _describe_missing_image(view, mirror):
             yield f"{missing.title}: {missing.advice}"
         for member in sharers(view, mirrored_service, mirror.slot):
-            yield from describe_unmirrored_mounts(view.spec(member))
+            yield from describe_unmirrored_mounts(view.bound_spec(member))
         for name in list_read_only_volumes(view, mirrored_service):
             yield f"the mirror leaves out volume {name}: it is only mounted read-only"
 

@@ -71,4 +71,4 @@ def claims(node: Node) -> dict[str, Timestamp]:
 def is_owner(view: View, name: str) -> bool:
     """Return whether a service of this name exists, and owns a shared home."""
     service = view.service_named(name)
-    return service is not None and view.spec(service).labels.get(SHARED_HOME) == name
+    return service is not None and view.bound_spec(service).labels.get(SHARED_HOME) == name

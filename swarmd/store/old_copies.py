@@ -34,7 +34,7 @@ def expand_source(
 
 def list_home_members(view: View, spec: ServiceSpec) -> list[ServiceSpec]:
     """Return the spec, and those of the other services that share its home."""
-    sharers = map(view.spec, view.sharers(spec.labels.get(SHARED_HOME, "")))
+    sharers = map(view.bound_spec, view.sharers(spec.labels.get(SHARED_HOME, "")))
     return [spec, *(other for other in sharers if other.name != spec.name)]
 
 
@@ -54,7 +54,7 @@ def list_old_mounts(view: View, task: Task, node: Node) -> list[str]:
     """Return the old copies that the task would write to on the node, going by its own spec."""
     if not node.old_copies:
         return []
-    spec = view.spec_of(task)
+    spec = view.bound_spec_of(task)
     placed = replace(task, node_id=node.id)
     names = {volume_name(source, placed, spec, node) for source in _list_sources(spec)}
     return sorted(name for name in names if name in node.old_copies)

@@ -404,6 +404,14 @@ class View:
         """Return the spec that a task was made from."""
         return self._specs[task.service_id][task.spec_version].spec
 
+    def bound_spec(self, service: Service) -> ServiceSpec:
+        """Return the current spec as the rules of data see it.  It is never stored or shown."""
+        return self.spec(service)
+
+    def bound_spec_of(self, task: Task) -> ServiceSpec:
+        """Return the spec that a task was made from, as the rules of data see it."""
+        return self.spec_of(task)
+
     # ---- tasks
 
     def task(self, task_id: str) -> Task | None:

@@ -260,6 +260,6 @@ def find_sticky_slot(view: View, label: str) -> tuple[ServiceSpec, int] | None:
     number = label.rpartition(".")[2]
     if service is None or not (number.isdecimal() and len(number) < 10):
         return None
-    spec = view.spec(service)
+    spec = view.bound_spec(service)
     slot = int(number)
     return (spec, slot) if is_sticky(spec.labels) and make_home_label(spec, slot) == label else None

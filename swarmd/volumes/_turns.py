@@ -76,7 +76,10 @@ def check_undo(view: View, undo: Operation) -> None:
             if view.service(service_id) is None
         )
         for task in (task for service_id in removed for task in view.tasks_of(service_id).values()):
-            if may_run(view, task) and view.spec_of(task).labels.get(SHARED_HOME) == undo.service:
+            if (
+                may_run(view, task)
+                and view.bound_spec_of(task).labels.get(SHARED_HOME) == undo.service
+            ):
                 raise TurnError("a task of the later release is stopping")
     elif undo.ahead[:1] == (Phase.SWITCHING,):
         for other in view.operations().values():

@@ -74,7 +74,7 @@ def select_volume(view: View, reference: str, wanted: str, node: Node) -> SlotVo
     by_name = {volume.name: volume for volume in local}
     service_name, named_slot = split_slot(reference)
     if service := view.service_named(service_name):
-        spec = view.spec(service)
+        spec = view.bound_spec(service)
         slot = named_slot or slot
         mounts = {
             posixpath.normpath(mount.target): expanded(mount.source, spec, service, slot, node)
@@ -105,7 +105,7 @@ def check_whole(view: View, reference: str, wanted: str, volume: str) -> None:
     """
     service_name, _ = split_slot(reference)
     if service := view.service_named(service_name):
-        for mount in view.spec(service).mounts:
+        for mount in view.bound_spec(service).mounts:
             is_meant = not wanted or posixpath.normpath(wanted) == posixpath.normpath(mount.target)
             if is_meant and mount.source == volume:
                 check_import_target(service.name, mount.target, volume, get_subpath(mount))
@@ -202,7 +202,7 @@ def check_node(view: View, operation: Operation) -> Node | None:
         check_unmounted(view, operation)
     elif home is None:
         service, slot = find_slot(view, subject)
-        is_outdated = node in find_old_copies(view, view.spec(service), slot)
+        is_outdated = node in find_old_copies(view, view.bound_spec(service), slot)
         doubt = "may have an old copy" if is_outdated else ""
         if reason := refusal(view, service, slot, node) or doubt:
             raise PreconditionError(

@@ -66,7 +66,7 @@ class Catalog:
         """
         service, slot = split_slot(reference)
         if existing := view.service_named(service):
-            service, slot = home_slot(view.spec(existing).labels, existing.name, slot)
+            service, slot = home_slot(view.bound_spec(existing).labels, existing.name, slot)
         elif reference:
             service, slot = _find_slot_by_volume(view, reference) or (service, slot)
         if service and (problem := dns_name_problem(service)):

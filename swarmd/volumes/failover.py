@@ -276,7 +276,7 @@ def _describe_cut_off(task: Task, now: Timestamp) -> TaskStatus:
 
 def _compute_lease(view: View, service: Service, slot: int, copy: Backup) -> Lease:
     grace = max(stop_grace(view.spec(member)) for member in sharers(view, service, slot))
-    delay = value(view.spec(service).labels, MOVE_AFTER)
+    delay = value(view.bound_spec(service).labels, MOVE_AFTER)
     if copy.is_mirror and not delay:
         return make_lease(view, 0, min(grace, _MAX_MIRROR_GRACE))
     return make_lease(view, delay or _DEFAULT_DELAY, grace)
@@ -432,7 +432,7 @@ def _check_mirror_node(view: View, service: Service, copy: Backup) -> Iterator[s
 
 def _check_data(view: View, service: Service, slot: int, backup: Backup, age: int) -> Iterator[str]:
     """Yield reasons why the backup would not restore the whole slot, or it cannot be fenced."""
-    labels = view.spec(service).labels
+    labels = view.bound_spec(service).labels
     if home_label(service.name, slot) in view.losses() or doubt(view, service, slot):
         yield "its data is lost or in doubt: settle that first"
     if age > (limit := failover_max_loss(labels) or 0):
@@ -452,7 +452,7 @@ def list_spec_obstacles(
 ) -> Iterator[str]:
     """Yield what in the specs of a home's services prevents its fail-over."""
     for member in sharers(view, service, slot):
-        spec = view.spec(member)
+        spec = view.bound_spec(member)
         if is_mirrored:
             yield from describe_unmirrored_mounts(spec)
         else:

@@ -138,7 +138,7 @@ def _transfer_loss(view: View, former: Operation, owner: Service) -> Iterator[Ch
     loss = view.losses().get(home_label(former.service, 1))
     if loss and loss.awaits_restore and not homes_of(view, label):
         yield PutLoss(record=replace(loss, service=owner.name))
-    if service and view.spec(service).labels.get(SHARED_HOME) != owner.name:
+    if service and view.bound_spec(service).labels.get(SHARED_HOME) != owner.name:
         return  # a rollback may make that service the owner again
     if former.has_ended:
         yield Delete(kind=Kind.OPERATION, id=former.id)
@@ -153,8 +153,8 @@ def _has_other_data(view: View, name: str, owner: Service) -> bool:
     """
     volumes = _list_home_volumes(view, owner)
     if service := view.service_named(name):
-        labels = view.spec(service).labels
-        owner_labels = view.spec(owner).labels
+        labels = view.bound_spec(service).labels
+        owner_labels = view.bound_spec(owner).labels
         if labels.get(NAMESPACE_LABEL) != owner_labels.get(NAMESPACE_LABEL):
             return True
         if labels.get(SHARED_HOME) == owner.name:
@@ -179,5 +179,5 @@ def _list_home_volumes(view: View, owner: Service) -> set[str]:
 
 
 def _list_volumes(view: View, service: Service) -> set[str]:
-    local = (volume for volume in volumes_of(view.spec(service)) if volume.is_local)
+    local = (volume for volume in volumes_of(view.bound_spec(service)) if volume.is_local)
     return {expand_slot(volume.name, 1) for volume in local if volume.keeps_data}

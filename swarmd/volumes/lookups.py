@@ -33,7 +33,7 @@ def homes_of(view: View, service: str, slot: int) -> list[Node]:
 
 def sharers(view: View, service: Service, slot: int) -> list[Service]:
     """Return the service, followed by the other services that share the home of this slot."""
-    if (view.spec(service).labels.get(SHARED_HOME), slot) != (service.name, 1):
+    if (view.bound_spec(service).labels.get(SHARED_HOME), slot) != (service.name, 1):
         return [service]
     return [service, *(other for other in view.sharers(service.name) if other.id != service.id)]
 

@@ -330,5 +330,5 @@ def _concerns_copies(view: View, change: Touched) -> bool:
 
 
 def _wants_copies(view: View, service: Service | None) -> bool:
-    labels = view.spec(service).labels if service else {}
+    labels = view.bound_spec(service).labels if service else {}
     return bool(failover_max_loss(labels) or mirror_interval(labels))

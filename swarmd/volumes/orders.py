@@ -84,7 +84,7 @@ def order_for(view: View, crypto: Crypto, node_id: str, report: Report) -> Order
             images=tuple(_list_pulls(view, crypto, stored) for stored in versions),
         )
     service = view.service_named(operation.service)
-    labels = view.spec(service).labels if service else {}
+    labels = view.bound_spec(service).labels if service else {}
     command_setting = BACKUP_COMMAND if operation.action is Action.BACKUP else RESTORE_COMMAND
     last_backup = find_last_backup(view, (operation.service, operation.slot))
     keep = value(labels, BACKUP_KEEP)

@@ -58,7 +58,7 @@ def _needs_unsaved_secret(view: View, operation: Operation) -> bool:
     service = view.service_named(operation.service)
     if service is None or operation.action is not Action.BACKUP:
         return False
-    spec = view.spec(service)
+    spec = view.bound_spec(service)
     return any(
         secret.id in payload_ids(spec)
         or secret.spec.labels.get(NAMESPACE_LABEL) == spec.labels.get(NAMESPACE_LABEL)

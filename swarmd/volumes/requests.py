@@ -210,7 +210,7 @@ def _check_one_home(view: View, operation: Operation) -> None:
     service = view.service_named(operation.service)
     if not (operation.action in REPLACING_ACTIONS and service and home) or absence(home):
         return
-    members = [view.spec(member) for member in sharers(view, service, operation.slot)]
+    members = [view.bound_spec(member) for member in sharers(view, service, operation.slot)]
     names = {volume.name for volume in operation.volumes}
     tasks = view.tasks_on(home.id).values()
     running_ids = {task.service_id for task in tasks if task.is_wanted and task.is_running}
@@ -385,13 +385,13 @@ def describe_outdated_node(view: View, operation: Operation, node: Node) -> str:
 
 def sharer_names(view: View, service: Service, slot: int) -> tuple[str, ...]:
     """Return the names of all services that share the slot's home, or () if it is not shared."""
-    is_shared = view.spec(service).labels.get(SHARED_HOME)
+    is_shared = view.bound_spec(service).labels.get(SHARED_HOME)
     return tuple(member.name for member in sharers(view, service, slot)) if is_shared else ()
 
 
 def backup_mode(view: View, service: Service) -> Mode:
     """Return the mode in which the service is backed up."""
-    labels = view.spec(service).labels
+    labels = view.bound_spec(service).labels
     return Mode.DUMP if value(labels, BACKUP_COMMAND) else Mode(value(labels, BACKUP_MODE))
 
 
@@ -416,7 +416,7 @@ def _find_home(view: View, operation: Operation, service: Service) -> Node | Non
         raise PreconditionError().with_advice(explain_loss(view, loss, None))
     if not homes:
         raise PreconditionError(f"{subject} has never run, so it has no data")
-    if advice := advise_on_doubt(view, view.spec(service), operation.slot):
+    if advice := advise_on_doubt(view, view.bound_spec(service), operation.slot):
         raise WaitError().with_advice(advice)
     check_current(view, operation, service)
     _check_present(homes[0], subject)
@@ -485,7 +485,7 @@ def volumes_for(view: View, operation: Operation, service: Service) -> tuple[Slo
     """
     action = operation.action
     slot = operation.slot
-    labels = view.spec(service).labels
+    labels = view.bound_spec(service).labels
     is_dump = operation.reads_dump
     if action is Action.TRIAL and operation.backup is None:
         raise PreconditionError(f"{operation.subject} has no backup yet")
@@ -517,12 +517,12 @@ def volumes_for(view: View, operation: Operation, service: Service) -> tuple[Slo
 def left_behind(view: View, service: Service) -> Iterator[str]:
     """Yield the host directories that the service and its sharers write to, which never move."""
     containers = (
-        view.spec(member).task_template.container_spec for member in sharers(view, service, 1)
+        view.bound_spec(member).task_template.container_spec for member in sharers(view, service, 1)
     )
     for mount in (mount for container in containers if container for mount in container.mounts):
         if mount.type == "bind" and not mount.read_only and not mount.source.endswith(".sock"):
             yield mount.source
     for sharer in sharers(view, service, 1):
-        for _, volume in volume_mounts(view.spec(sharer)):
+        for _, volume in volume_mounts(view.bound_spec(sharer)):
             if volume.is_writable and volume.is_local and volume.device:
                 yield volume.device

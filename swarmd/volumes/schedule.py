@@ -123,7 +123,7 @@ def _find_latest(view: View, service: str, slot: int, action: Action) -> Operati
 
 
 def _list_due_for_slot(view: View, service: Service, slot: int, now: Timestamp) -> Iterator[Action]:
-    labels = view.spec(service).labels
+    labels = view.bound_spec(service).labels
     if (schedule := backup_schedule(labels, BACKUP)) is None:
         if _needs_check(view, service.name, slot, now):
             yield Action.PRUNE

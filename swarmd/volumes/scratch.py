@@ -119,7 +119,7 @@ def create_copy(
 
 
 def _build_mounts(view: View, operation: Operation, service: Service) -> Iterator[Mount]:
-    spec = view.spec(service)
+    spec = view.bound_spec(service)
     node = view.nodes()[operation.node_id]
     # Leave out stores, the volumes with the uploaded versions of a project's folder.  A store has
     # the files of other services too, and none of its versions is merged into a new volume.

@@ -106,7 +106,7 @@ def _find_labelled_slot(view: View, label: str) -> tuple[Service, int] | None:
     slot_suffix = label[label.rindex(".") :]
     name, slot = split_slot(home_service(label) + slot_suffix)
     service = view.service_named(name) if slot else None
-    labels = view.spec(service).labels if service and service.name == name else {}
+    labels = view.bound_spec(service).labels if service and service.name == name else {}
     if service and is_sticky(labels) and home_slot(labels, name, slot) == (name, slot):
         return service, slot
     return None
@@ -119,12 +119,12 @@ def find_slot(view: View, reference: str) -> tuple[Service, int]:
     """
     name, slot = split_slot(reference)
     service = view.service_named(name)
-    if service and not is_sticky(view.spec(service).labels):
+    if service and not is_sticky(view.bound_spec(service).labels):
         cause = f"service {service.name} is not sticky, so its data has no home"
         raise PreconditionError(cause).with_steps(
             NextStep("give it one", ("swarmd", "service", "update", "--sticky", service.name))
         )
-    if service and (owner := view.spec(service).labels.get(SHARED_HOME)):
+    if service and (owner := view.bound_spec(service).labels.get(SHARED_HOME)):
         return _find_home_owner(view, service, owner), 1
     if service and slot:
         return service, slot
@@ -132,7 +132,8 @@ def find_slot(view: View, reference: str) -> tuple[Service, int]:
         f"{holder.name}.{number}": (holder, number)
         for holder, number, node in bound_slots(view)
         for sharer in sharers(view, holder, number)
-        if holder is service or reference in _volume_names(view.spec(sharer), sharer, number, node)
+        if holder is service
+        or reference in _volume_names(view.bound_spec(sharer), sharer, number, node)
     }
     if len(matches) > 1:
         raise InvalidArgumentError(
@@ -149,7 +150,7 @@ def find_slot(view: View, reference: str) -> tuple[Service, int]:
 
 def _find_home_owner(view: View, service: Service, name: str) -> Service:
     owner = view.service_named(name)
-    if owner is None or view.spec(owner).labels.get(SHARED_HOME) != name:
+    if owner is None or view.bound_spec(owner).labels.get(SHARED_HOME) != name:
         raise PreconditionError(
             f"{service.name} shares the home of {name}, which is gone or lacks the label "
             f"{SHARED_HOME}={name}: deploy it again"
@@ -165,17 +166,17 @@ def follows_schedule(view: View, service: Service, slot: int) -> bool:
     """
     if view.spec(service).labels.get(BACKUP_COMMAND):
         return slot <= view.scaled_spec(service).replicas
-    if slot <= scaled(service, view.spec(service)).replicas:
+    if slot <= scaled(service, view.bound_spec(service)).replicas:
         return True
     return any(
-        scaled(other, view.spec(other)).replicas for other in sharers(view, service, slot)[1:]
+        scaled(other, view.bound_spec(other)).replicas for other in sharers(view, service, slot)[1:]
     )
 
 
 def slots_at_home(view: View, service: Service, slot: int) -> list[tuple[Service, int]]:
     """Return the slot, followed by the other slots that share its home."""
     slots = [(service, slot)]
-    if view.spec(service).labels.get(SHARED_HOME):
+    if view.bound_spec(service).labels.get(SHARED_HOME):
         for member in sharers(view, service, slot):
             numbers = {task.slot for task in view.tasks_of(member.id).values()} | {1}
             slots += [
@@ -191,7 +192,7 @@ def list_replicas(view: View, service: Service, slot: int) -> list[int]:
 
     A replica that has never had a container, while others run, has no volumes yet.
     """
-    spec = scaled(service, view.spec(service))
+    spec = scaled(service, view.bound_spec(service))
     has_replica_volumes = any(volume.name.endswith(REPLICA_SUFFIX) for volume in volumes_of(spec))
     if not (has_replica_volumes and spec.labels.get(SHARED_HOME)):
         return [slot]
@@ -322,7 +323,7 @@ def list_dumped_volumes(
     view: View, service: Service, slot: int, node: Node
 ) -> tuple[str, ...] | None:
     """Return the slot's volumes that its dump covers as a whole, or None if the service does not say."""
-    spec = view.spec(service)
+    spec = view.bound_spec(service)
     if not spec.labels.get(DUMP_COVERS):
         return None
     divided = {parts.volume for parts in list_divided_volumes(view, service, slot, node)}
@@ -335,21 +336,23 @@ def list_divided_volumes(
     view: View, service: Service, slot: int, node: Node
 ) -> tuple[DumpedParts, ...]:
     """Return what the slot's dump covers in each of its volumes that is mounted by subpaths."""
-    spec = view.spec(service)
+    spec = view.bound_spec(service)
     return tuple(
         msgspec.structs.replace(parts, volume=expanded(parts.volume, spec, service, slot, node))
-        for parts in list_dumped_parts(spec, map(view.spec, sharers(view, service, slot)))
+        for parts in list_dumped_parts(spec, map(view.bound_spec, sharers(view, service, slot)))
     )
 
 
 def advise_on_dump(view: View, service: Service) -> Advice | None:
     """Say why the service's dumps cannot be restored until it names what they cover."""
-    return advise_on_unknown_parts(view.spec(service), map(view.spec, sharers(view, service, 1)))
+    return advise_on_unknown_parts(
+        view.bound_spec(service), map(view.bound_spec, sharers(view, service, 1))
+    )
 
 
 def describe_dump_refusal(view: View, service: Service) -> Advice | None:
     """Say why a restore of the service's dumps would be refused."""
-    spec = view.spec(service)
+    spec = view.bound_spec(service)
     if not value(spec.labels, RESTORE_COMMAND):
         args = ("swarmd", "service", "update", "--restore-command", "COMMAND", service.name)
         step = NextStep("name a COMMAND that loads it from standard input", args)
@@ -361,7 +364,7 @@ def describe_dump_refusal(view: View, service: Service) -> Advice | None:
 
 def describe_unsaved_data(view: View, service: Service) -> Iterator[str]:
     """Yield a warning for each mount of the service, or of its sharers, that backups leave out."""
-    specs = [view.spec(member) for member in sharers(view, service, 1)]
+    specs = [view.bound_spec(member) for member in sharers(view, service, 1)]
     for spec in specs:
         yield from describe_unsaved_mounts(spec, is_owner=spec.name == service.name)
     for name in list_read_only_volumes(view, service):
@@ -372,7 +375,7 @@ def describe_unsaved_data(view: View, service: Service) -> Iterator[str]:
 
 def list_read_only_volumes(view: View, service: Service) -> list[str]:
     """Return the named local volumes to which neither the service nor its sharers write."""
-    specs = map(view.spec, sharers(view, service, 1))
+    specs = map(view.bound_spec, sharers(view, service, 1))
     local = [volume for spec in specs for volume in volumes_of(spec) if volume.is_local]
     named = {volume.name for volume in local if volume.name and not volume.device}
     named = {name for name in named if not is_folder_volume(name)}
@@ -382,7 +385,9 @@ def list_read_only_volumes(view: View, service: Service) -> list[str]:
 def _list_specs(view: View, service: Service, slot: int) -> Iterator[tuple[Service, ServiceSpec]]:
     for member, number in slots_at_home(view, service, slot):
         wanted = (task for task in tasks_in(view, member, number) if task.is_wanted)
-        yield from ((member, spec) for spec in (*map(view.spec_of, wanted), view.spec(member)))
+        yield from (
+            (member, spec) for spec in (*map(view.bound_spec_of, wanted), view.bound_spec(member))
+        )
 
 
 def refusal(view: View, service: Service, slot: int, node: Node) -> str:
@@ -485,11 +490,11 @@ def _make_placement_check(
         for member in list_placed_members(view, service, slot)
     ]
 
-    members = [view.spec(member) for _, member, _ in pipelines]
+    members = [view.bound_spec(member) for _, member, _ in pipelines]
 
     def find_refusal(node: Node) -> str:
         for filters, member, counts in pipelines:
-            needs = Needs.of(view.spec(member))
+            needs = Needs.of(view.bound_spec(member))
             option = candidate(fork, fork.nodes()[node.id], needs, own=counts.get(node.id, 0))
             if (failed_index := first_no(filters, option)) is not None:
                 text = filters[failed_index].tell(option).text
@@ -513,7 +518,7 @@ def list_placed_members(view: View, service: Service, slot: int) -> list[Service
     return [
         member
         for member in sharers(view, service, slot)
-        if member is service or _limits_placement(view.spec(member))
+        if member is service or _limits_placement(view.bound_spec(member))
     ]
 
 
@@ -531,7 +536,9 @@ def _find_name_conflict(view: View, service: Service, slot: int, node: Node) -> 
         return ""
     members = sharers(view, service, slot)
     names = {
-        name for member in members for name in _volume_names(view.spec(member), member, slot, node)
+        name
+        for member in members
+        for name in _volume_names(view.bound_spec(member), member, slot, node)
     }
     tasks = (task for task in view.tasks_on(node.id).values() if task.is_wanted)
     others = [(view.service(task.service_id), task.slot) for task in tasks]
@@ -540,7 +547,7 @@ def _find_name_conflict(view: View, service: Service, slot: int, node: Node) -> 
         (member, number) for owner, number, _ in bound for member in sharers(view, owner, number)
     ]
     for other, number in others:
-        if other is None or not _may_mount_any(spec := view.spec(other), names):
+        if other is None or not _may_mount_any(spec := view.bound_spec(other), names):
             continue
         if home_slot(spec.labels, other.name, number) != (service.name, slot):
             common_names = names.intersection(_volume_names(spec, other, number, node))

@@ -249,10 +249,10 @@ def _index_backup_times(view: View) -> dict[tuple[NodeID, str], str]:
     for service, slot, node in bound_slots(view):
         backup_record = view.operations().get(operation_id(service.name, slot, Action.BACKUP))
         saved_volumes = {
-            expanded(volume.name, view.spec(sharer), sharer, number, node)
+            expanded(volume.name, view.bound_spec(sharer), sharer, number, node)
             for sharer in sharers(view, service, slot)
             for number in list_replicas(view, sharer, slot)
-            for volume in volumes_of(view.spec(sharer))
+            for volume in volumes_of(view.bound_spec(sharer))
             if volume.keeps_data and volume.is_local and not volume.device
         }
         if (
@@ -318,7 +318,9 @@ class _VolumeIndex:
         self._services_by_volume: dict[str, list[Service]] = {}
         self._templated: list[tuple[str, Service]] = []
         for service in view.services().values():
-            for source in filter(None, (volume.name for volume in volumes_of(view.spec(service)))):
+            for source in filter(
+                None, (volume.name for volume in volumes_of(view.bound_spec(service)))
+            ):
                 # The longer a template's fixed prefix is, the fewer volumes it is expanded for.
                 name = source.replace("{{.Service.Name}}", service.name)
                 if "{{" in name:
@@ -346,7 +348,7 @@ class _VolumeIndex:
 
         The slot is one of the numbers in the name, or one higher, because ordinals count from 0.
         """
-        spec = self._view.spec(service)
+        spec = self._view.bound_spec(service)
         last_digits = re.findall("[0-9]{1,9}", volume.name)[-_MAX_SLOT_GUESSES:]
         numbers = [int(digits) for digits in last_digits]
         slots = {0}
@@ -366,7 +368,7 @@ class _VolumeIndex:
 
     def _make_service_reference(self, node: Node, volume: Volume, service: Service) -> _Reference:
         """Build the reference for a volume name that all slots of the service share."""
-        owner, _ = home_slot(self._view.spec(service).labels, service.name, 1)
+        owner, _ = home_slot(self._view.bound_spec(service).labels, service.name, 1)
         has_moved = owner in self._services_with_homes and self._has_moved(
             node, volume, service, lambda label: home_service(label) == owner
         )
@@ -377,5 +379,5 @@ class _VolumeIndex:
     ) -> bool:
         """Return whether the service uses only the copy at its home, which is another node."""
         is_local = volume.driver == "local" and not volume.options
-        is_bound = is_local and is_sticky(self._view.spec(service).labels)
+        is_bound = is_local and is_sticky(self._view.bound_spec(service).labels)
         return is_bound and not may_be_newest(self._view, node, volume.name, is_user)

@@ -298,7 +298,7 @@ def has_lost_owner(view: View, service: Service) -> bool:
 
     The owner is the service that made the backups and mirrors.
     """
-    spec = view.spec(service)
+    spec = view.bound_spec(service)
     owner = spec.labels.get(SHARED_HOME)
     if not (owner and is_protected(spec.labels)):
         return False

@@ -90,7 +90,7 @@ def _is_server(view: View, service: Service) -> bool:
 
     A migration that has done its work is not repeated.
     """
-    spec = view.spec(service)
+    spec = view.bound_spec(service)
     tasks = view.tasks_of(service.id).values()
     last = max(tasks, key=lambda task: task.created_at, default=None)
     has_completed = last is not None and last.state is TaskState.COMPLETE
@@ -139,7 +139,7 @@ def start(view: View, trial: Operation, owner: Service) -> Iterator[Change]:
 def _build_isolated_spec(
     view: View, trial: Operation, service: Service, selected: Mapping[str, Service]
 ) -> ServiceSpec:
-    origin = view.spec(service)
+    origin = view.bound_spec(service)
     spec = scratch.build_spec(view, trial, service)
     container = spec.task_template.container_spec or ContainerSpec()
     task = new_task(view, service, view.time, slot=trial.slot)
@@ -240,7 +240,7 @@ def judge(view: View, trial: Operation, owner: Service, now: Timestamp) -> Verdi
 
 def _describe_gaps(view: View, members: set[str], copies: Mapping[str, Service]) -> Iterator[str]:
     """Say what the trial has not shown of the services with data."""
-    for spec in map(view.spec, filter(None, map(view.service_named, sorted(members)))):
+    for spec in map(view.bound_spec, filter(None, map(view.service_named, sorted(members)))):
         if spec.name not in copies:
             yield f"{short_name(spec)} was not started: it is a one-shot, or uses another's network"
         elif not _has_check(spec):
@@ -254,8 +254,8 @@ def _describe_withheld(view: View, name: str, copies: Mapping[str, Service]) -> 
     """
     if (origin := view.service_named(name)) is None:
         return ""
-    spec = view.spec(origin)
-    mounted_targets = {mount.target for mount in view.spec(copies[name]).mounts}
+    spec = view.bound_spec(origin)
+    mounted_targets = {mount.target for mount in view.bound_spec(copies[name]).mounts}
     withheld = [other for other in dependencies(spec) if other not in copies]
     needed = (mount for mount in spec.mounts if not is_store(mount.source))
     withheld += [mount.target for mount in needed if mount.target not in mounted_targets]

@@ -23,7 +23,7 @@ def check_slot(view: View, rights: Rights, reference: str) -> None:
     given_name, _ = split_slot(reference)
     names = [given_name]
     if service := view.service_named(given_name):
-        home_owner, _ = home_slot(view.spec(service).labels, service.name, 1)
+        home_owner, _ = home_slot(view.bound_spec(service).labels, service.name, 1)
         names.append(home_owner)
     else:
         with contextlib.suppress(SwarmError):

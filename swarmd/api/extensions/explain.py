@@ -43,7 +43,7 @@ async def service(call: Call) -> Response:
     record = find_service(view, call.request.params["id"])
     explanation = explain(view, record, now)
     if record.job is not None:
-        explanation = with_next_run(explanation, view.spec(record).labels, now)
+        explanation = with_next_run(explanation, view.bound_spec(record).labels, now)
     data = (
         *describe_full_pools(view, record),
         *describe_mirrors(view, record, now),
@@ -56,7 +56,7 @@ async def service(call: Call) -> Response:
 
 
 def _describe_lost_data(view: View, record: Service, now: Timestamp) -> Iterator[str]:
-    if not is_sticky(view.spec(record).labels):
+    if not is_sticky(view.bound_spec(record).labels):
         return
     tasks = view.tasks_of(record.id).values()
     for slot in sorted({slot_of(view, task) for task in tasks if task.is_wanted}):

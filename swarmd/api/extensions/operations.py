@@ -113,21 +113,21 @@ async def list_operations(call: Call) -> Response:
             "Service": service.name,
             "Writers": sorted(
                 member.name
-                for member in list_home_members(view, view.spec(service))
+                for member in list_home_members(view, view.bound_spec(service))
                 if list_kept_mounts(member) and is_seen(member.name)
             ),
-            "Stack": stack_of(view.spec(service)),
+            "Stack": stack_of(view.bound_spec(service)),
             "IsProject": is_compose(view.spec(service)),
             "IsProtectable": level_of(view.cluster) >= STACK_PROTECTION_LEVEL,
         }
         for service in unsaved_services
-        if is_seen(service.name) and stack_of(view.spec(service)) not in view.expiries()
+        if is_seen(service.name) and stack_of(view.bound_spec(service)) not in view.expiries()
     ]
     earlier_backups = list_earlier_backups(view) if call.request.flag("unsaved") else ()
     earlier = [
         {
             "Slot": backup.subject,
-            "Stack": stack_of(view.spec(backup.service)),
+            "Stack": stack_of(view.bound_spec(backup.service)),
             "Time": rfc3339(backup.at),
             **encode_advice(Advice(backup.remark, backup.steps)),
         }
@@ -223,7 +223,7 @@ def _find_unusable(view: View, reference: str) -> tuple[Slot, list[VolumeRecord]
         return split_slot(reference), []
     records = {
         record.id: record
-        for spec in list_home_members(view, view.spec(service))
+        for spec in list_home_members(view, view.bound_spec(service))
         for record in locate_data(view, spec, number).unusable
         if record.condition is Condition.MISSING or not record.node_id
     }

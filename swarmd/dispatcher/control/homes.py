@@ -54,7 +54,7 @@ def bind_homes(view: View, service: Service, now: Timestamp = 0) -> Iterator[Cha
     now = now or view.time
     if any(view.nodes_marked(WITH_OLD_COPIES)):
         yield from _unmark_written_copies(view, service)
-    if not is_sticky(view.spec(service).labels):
+    if not is_sticky(view.bound_spec(service).labels):
         return
     yield from _correct_homes(view, service, now)
     tasks = view.tasks_of(service.id).values()
@@ -124,7 +124,7 @@ def placed_again(view: View, now: Timestamp) -> Iterator[Change]:
     """
     reason = Reason(Cause.HOME_DOUBTED)
     for service in view.services().values():
-        if not is_sticky(view.spec(service).labels):
+        if not is_sticky(view.bound_spec(service).labels):
             continue
         for task in view.tasks_of(service.id).values():
             if task.is_active and task.node_id and task.state is not TaskState.RUNNING:
@@ -175,7 +175,7 @@ def lease_of(view: View, service: Service) -> Lease | None:
 
     Returns None if the service's slots never move.
     """
-    spec = view.spec(service)
+    spec = view.bound_spec(service)
     move_delay = move_after(spec.labels)
     if move_delay is None or view.cluster is None:
         return None
@@ -217,7 +217,7 @@ def _list_aliases(view: View, node: Node, leases: Leases) -> Iterator[tuple[str,
     for task in view.tasks_on(node.id).values():
         service = None if task.is_terminal else view.service(task.service_id)
         if service and (lease := leases.get(label_of(view, service, task.slot))):
-            yield make_home_label(view.spec_of(task), task.slot), lease
+            yield make_home_label(view.bound_spec_of(task), task.slot), lease
 
 
 def release_homes(view: View, service: Service, now: Timestamp) -> Step:

@@ -55,7 +55,7 @@ from swarmd.store.volume_records import (
 
 def follow_data(view: View, service: Service, now: Timestamp) -> Iterator[Change]:
     """Correct the home of each slot, and replace the tasks whose expected stamps are outdated."""
-    spec = view.spec(service)
+    spec = view.bound_spec(service)
     by_slot: dict[int, list[Task]] = {slot: [] for slot in range(1, spec.replicas + 1)}
     for task in view.tasks_of(service.id).values():
         if task.is_active:
@@ -65,7 +65,7 @@ def follow_data(view: View, service: Service, now: Timestamp) -> Iterator[Change
         # Only the newest task's spec decides where the home is.  If two specs with different volumes
         # both counted, they could pull the home back and forth.
         newest = max(tasks, key=lambda task: (task.created_at, task.id), default=None)
-        slot_spec = with_labels(view.spec_of(newest), spec.labels) if newest else spec
+        slot_spec = with_labels(view.bound_spec_of(newest), spec.labels) if newest else spec
         yield from _add_reason(_settle_home(view, slot_spec, slot, tasks, now), reason)
     for task in [task for task in view.tasks_of(service.id).values() if _is_obsolete(view, task)]:
         yield from _add_reason(replace_task(view, service, task, now), Reason(Cause.STAMP_DIFFERS))
@@ -148,7 +148,8 @@ def _take_home_copy(
 def _has_writer(view: View, record: VolumeRecord, node: Node) -> bool:
     """Return whether an active task on the node mounts the record's volume."""
     return any(
-        task.is_active and record.name in list_kept_names(view, view.spec_of(task), task.slot, node)
+        task.is_active
+        and record.name in list_kept_names(view, view.bound_spec_of(task), task.slot, node)
         for task in view.tasks_on(node.id).values()
     )
 
@@ -158,7 +159,7 @@ def _writes_unchecked(view: View, task: Task, record: VolumeRecord, home: Node) 
 
     Such a task was placed before its service was sticky, or before the volumes had records.
     """
-    names = list_kept_names(view, view.spec_of(task), task.slot, home)
+    names = list_kept_names(view, view.bound_spec_of(task), task.slot, home)
     is_unchecked = task.node_id == home.id and not task.copies
     return is_unchecked and may_run(view, task) and record.name in names
 
@@ -262,14 +263,14 @@ def expect_copies(view: View, service: Service, now: Timestamp) -> Iterator[Chan
     This must run before `bind_homes`, because it treats a slot that has no home yet differently:
     the slot's first task then claims the volumes of all services that share the home.
     """
-    labels = view.spec(service).labels
+    labels = view.bound_spec(service).labels
     tasks = view.tasks_of(service.id).values()
     reason = Reason(Cause.HOME_BOUND, service.name)
     just_placed = [
         task for task in tasks if task.state is TaskState.ASSIGNED and task.observed_at == now
     ]
     for task in just_placed:
-        spec = with_labels(view.spec_of(task), labels)
+        spec = with_labels(view.bound_spec_of(task), labels)
         node = view.nodes()[task.node_id]
         label = make_home_label(spec, task.slot)
         list_volumes = list_own_volumes if homes_of(view, label) else list_home_volumes

@@ -42,7 +42,7 @@ def is_spared(view: View, service: Service, wanted: Sequence[Task], task: Task) 
     `wanted` are the wanted tasks of its slot.
     """
     node = view.node(task.node_id)
-    spec = view.spec(service)
+    spec = view.bound_spec(service)
     if node is None or not _may_return(node) or level_of(view.cluster) < SPARED_LEVEL:
         return False
     if task.state is not TaskState.RUNNING or task.status.err == EXITED:
@@ -69,7 +69,7 @@ def _is_home(view: View, service: Service, task: Task, node: Node) -> bool:
     If the slot may move to another node, its home has a lease, and stops the spared task by itself
     before the move.
     """
-    labels = view.spec(service).labels
+    labels = view.bound_spec(service).labels
     return home_label(*home_slot(labels, service.name, task.slot)) in node.homes
 
 

@@ -50,7 +50,7 @@ def advise_choosing(view: View, subject: str, node: Node, purpose: str, loss: st
     """
     args = ("swarmd", "volume", "return", subject, refer_to_node(view, node))
     service = view.service_named(subject.rpartition(".")[0])
-    has_home = service is None or is_sticky(view.spec(service).labels)
+    has_home = service is None or is_sticky(view.bound_spec(service).labels)
     return NextStep(purpose, args, loss, loses_data=bool(loss), needs_administrator=has_home)
 
 

@@ -52,13 +52,13 @@ _WAITING_FOR_PREVIOUS = "waiting for the previous task to stop"
 
 def label_of(view: View, service: Service, slot: int) -> str:
     """Return the node label that marks the home of a sticky service's slot."""
-    return make_home_label(view.spec(service), slot)
+    return make_home_label(view.bound_spec(service), slot)
 
 
 def homes(view: View, task: Task) -> list[Node]:
     """Return the nodes that the task's slot is bound to.  Only an operator can add a second."""
     service = view.service(task.service_id)
-    if service is None or not is_sticky(view.spec(service).labels):
+    if service is None or not is_sticky(view.bound_spec(service).labels):
         return []
     return homes_of(view, label_of(view, service, task.slot))
 
@@ -68,7 +68,7 @@ def find_project_homes(view: View, service: Service) -> set[NodeID]:
 
     A new home prefers them, because losing any node with its data stops the whole project.
     """
-    labels = view.spec(service).labels
+    labels = view.bound_spec(service).labels
     is_one_unit = is_compose(view.spec(service)) or PROTECTED in labels
     if not (is_one_unit and labels.get(SHARED_HOME)):
         return set()
@@ -79,7 +79,7 @@ def find_project_homes(view: View, service: Service) -> set[NodeID]:
 def old_copies(view: View, task: Task) -> list[Node]:
     """Return the nodes that a task without a home must avoid, because they may have old data."""
     service = view.service(task.service_id)
-    return find_old_copies(view, view.spec(service), task.slot) if service else []
+    return find_old_copies(view, view.bound_spec(service), task.slot) if service else []
 
 
 def is_placed_by_slot(view: View, task: Task) -> bool:
@@ -90,7 +90,7 @@ def is_placed_by_slot(view: View, task: Task) -> bool:
 def slot_of(view: View, task: Task) -> Slot:
     """Return the slot whose home the task uses.  The task's service must exist."""
     service = view.services()[task.service_id]
-    return home_slot(view.spec(service).labels, service.name, task.slot)
+    return home_slot(view.bound_spec(service).labels, service.name, task.slot)
 
 
 def is_restorable(view: View, task: Task) -> bool:
@@ -103,7 +103,7 @@ def held_back(
     view: View, service: Service, pending: Sequence[Task], now: Timestamp = 0
 ) -> dict[TaskID, str]:
     """Return the pending tasks that must not be placed yet, each with what it waits for."""
-    labels = view.spec(service).labels
+    labels = view.bound_spec(service).labels
     reasons = {}
     if pending and is_ordered(labels):
         wanted_tasks = [task for task in view.tasks_of(service.id).values() if task.is_wanted]
@@ -142,7 +142,7 @@ def held_back(
         reasons |= {
             task.id: "waiting for the update: this version needs its former home"
             for task in pending
-            if _needs_former_home(view.spec_of(task), view.spec(service))
+            if _needs_former_home(view.bound_spec_of(task), view.bound_spec(service))
         }
     reasons = explain_volume_waits(view, service, pending, now or view.time) | reasons
     reasons |= {
@@ -201,9 +201,9 @@ def _find_handed_over_data(view: View, old: Task, new: Task) -> str:
     service = view.service(old.service_id)
     if old.service_id == new.service_id or (service and old.is_wanted) or not may_run(view, old):
         return ""
-    former = view.spec_of(old)
-    spec = view.spec_of(new)
-    is_still_shared = service is not None and find_written_data(view.spec(service), spec)
+    former = view.bound_spec_of(old)
+    spec = view.bound_spec_of(new)
+    is_still_shared = service is not None and find_written_data(view.bound_spec(service), spec)
     if is_still_shared or not find_written_data(spec, former):
         return ""
     return find_written_data(former, spec)
@@ -216,10 +216,10 @@ def find_other_server(view: View, task: Task, node_id: NodeID) -> str:
     """
     for other in view.tasks_on(node_id).values():
         if other.id != task.id and other.takes_room:
-            spec = view.spec_of(other)
+            spec = view.bound_spec_of(other)
             is_own_slot = (other.service_id, other.slot) == (task.service_id, task.slot)
-            if not is_own_slot and share_database_files(view.spec_of(task), spec):
-                specs = (spec, view.spec_of(task))
+            if not is_own_slot and share_database_files(view.bound_spec_of(task), spec):
+                specs = (spec, view.bound_spec_of(task))
                 stacks = {other_spec.labels.get(NAMESPACE_LABEL) for other_spec in specs}
                 return other.short_name(spec.name) if len(stacks) == 1 else "another stack's server"
     return ""
@@ -233,10 +233,10 @@ def _is_obsolete_successor(view: View, task: Task) -> bool:
 
 def _explain_operation_wait(view: View, service: Service, task: Task) -> str:
     """Name the volume operation that blocks the task's slot or volumes, or return ""."""
-    labels = view.spec(service).labels
+    labels = view.bound_spec(service).labels
     slots = [home_slot(labels, service.name, task.slot)]
     if is_sticky(labels):
-        spec = with_labels(view.spec_of(task), labels)
+        spec = with_labels(view.bound_spec_of(task), labels)
         home = next(iter(homes(view, task)), None)
         records = (volume.record for volume in list_own_volumes(view, spec, task.slot, home))
         slots += parse_slots(label for record in records if record for label in record.homes)
@@ -252,7 +252,7 @@ def _explain_operation_wait(view: View, service: Service, task: Task) -> str:
 
 def doubt(view: View, service: Service, slot: int) -> str:
     """Explain why the slot's home may have outdated data, or return "" if nothing suggests so."""
-    return str(advise_on_doubt(view, view.spec(service), slot) or "")
+    return str(advise_on_doubt(view, view.bound_spec(service), slot) or "")
 
 
 def describe_wrong_home(view: View, spec: ServiceSpec, slot: int) -> str:
@@ -268,7 +268,7 @@ def list_eligible_homes(view: View, task: Task) -> list[Node]:
     nodes = homes(view, task)
     if len(nodes) <= 1:
         return nodes
-    spec = view.spec(view.services()[task.service_id])
+    spec = view.bound_spec(view.services()[task.service_id])
     return locate_data(view, spec, task.slot).eligible
 
 
@@ -321,5 +321,5 @@ def _explain_home_wait(view: View, service: Service, task: Task) -> str:
         for node in nodes
         for other in view.tasks_on(node.id).values()
     )
-    spec = with_labels(view.spec_of(task), view.spec(service).labels)
+    spec = with_labels(view.bound_spec_of(task), view.bound_spec(service).labels)
     return _WAITING_FOR_PREVIOUS if is_in_use else explain_data_wait(view, spec, task.slot)

@@ -73,7 +73,7 @@ def check_current(view: View, operation: Operation, service: Service) -> None:
     """Raise PreconditionError if the operation would read a copy that is not the current one."""
     if operation.action not in _READING_ACTIONS or operation.allows_empty:
         return
-    for spec in list_home_members(view, view.spec(service)):
+    for spec in list_home_members(view, view.bound_spec(service)):
         if advice := advise_on_misplaced(view, spec, operation.slot):
             raise PreconditionError().with_advice(advice)
         for record in locate_data(view, spec, operation.slot).unusable:
