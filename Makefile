@@ -88,9 +88,6 @@ lint: setup
 	$(BIN)/mypy
 	files=$$($(BIN)/python -m tools.client_modules) && $(BIN)/mypy $(AS_ON_A_MAC) $$files
 	$(BIN)/lint-imports
-	$(BIN)/python -m tools.public_api tests/fixtures/$(RELEASED)/swarmd.tar.xz
-	$(BIN)/python -m tools.public_api tests/fixtures/2dc6703a/swarmd.tar.xz
-	$(BIN)/python -m tools.public_api --allow-longer-tuples tests/fixtures/ca2234b0/swarmd.tar.xz
 
 # Not part of `lint`, because it needs micromamba.
 lint-workflows: .actionlint/bin/actionlint

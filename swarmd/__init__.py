@@ -44,11 +44,6 @@ Each package's `__init__.py` lists its modules.
     linux       disk, clock, netlink, nftables
     sim         the simulator
     lib         helpers that know nothing of swarms
-    legacy      the Python names of released versions, for other programs
 """
 
-from swarmd.legacy import hook
-
 __version__ = "0.7.0"
-
-hook.install()

@@ -7,10 +7,9 @@ The others are here to keep the defaults in one place.
 import msgspec
 
 from swarmd.defaults import API_HOST, ENGINE_HOST, TUNNEL_PORT
-from swarmd.legacy.calls import RenamedFields
 
 
-class AgentConfig(msgspec.Struct, metaclass=RenamedFields, frozen=True, kw_only=True):
+class AgentConfig(msgspec.Struct, frozen=True, kw_only=True):
     """The agent's limits, timeouts and intervals."""
 
     #: the folder that holds the socket for tasks

@@ -51,7 +51,6 @@ from swarmd.agent.orders import Order
 from swarmd.agent.pulls import Pulls
 from swarmd.config import AgentConfig
 from swarmd.errors import EngineError, PreconditionError, SwarmError, UnavailableError
-from swarmd.legacy.calls import RenamedFields
 from swarmd.lib.tasks import expire
 from swarmd.model.ids import TaskID
 from swarmd.model.spec import ServiceSpec
@@ -82,7 +81,7 @@ GuardStart = Callable[[str], AbstractAsyncContextManager[object]]
 Admit = Callable[[Sequence[ExpectedCopy]], Awaitable[str]]
 
 
-class NodeNetworks(msgspec.Struct, metaclass=RenamedFields, frozen=True, kw_only=True):
+class NodeNetworks(msgspec.Struct, frozen=True, kw_only=True):
     """What the node's data plane does for a task."""
 
     #: awaited before a create; returns the task's endpoints once its networks are set up here.  An

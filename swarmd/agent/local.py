@@ -143,8 +143,6 @@ class Local(msgspec.Struct, frozen=True, kw_only=True):
     failures: int = 0
     #: the earliest time to retry a failed action
     retry_at: Timestamp = 0
-    #: only for programs that use `Worker.signalled` of version 0.2.0
-    is_signalled: bool = False
     #: see `StoredSpec.shared_image`
     shared_image: str = ""
 

@@ -84,7 +84,7 @@ class Server:
     It serves inside `async with`.  Leaving the block ends every connection.
     """
 
-    def __init__(  # noqa: PLR0913 - released callers pass the first five one by one
+    def __init__(  # noqa: PLR0913 - one for each part that it uses
         self,
         hosts: Sequence[str],
         front: RequestRouter,

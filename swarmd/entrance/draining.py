@@ -37,7 +37,7 @@ _MAX_VACANCY_S: Seconds = 60.0
 class Entrance:
     """One node's health path and floating address."""
 
-    def __init__(  # noqa: PLR0913 - the first six are released
+    def __init__(  # noqa: PLR0913 - one for each part that it uses
         self,
         ports: Ports,
         proxy: ProxyLoop,

@@ -278,13 +278,12 @@ class Keeping:
             return f"not copied from {sender.hostname}: {error}"
         return ""
 
-    async def answer_list(self, _peer: Peer, _payload: bytes) -> bytes:
+    async def answer_list(self, _peer: Peer, payload: bytes) -> bytes:
         """Answer with this node's built images: all, or only the one that the payload names.
 
         A node before 0.4 always answers with all of them.
         """
-        # The argument keeps its released name.
-        return pack(await self._list_here(_payload.decode(errors="replace")))
+        return pack(await self._list_here(payload.decode(errors="replace")))
 
     async def _list_here(self, only_image: str) -> Sequence[str]:
         if not only_image:

@@ -13,7 +13,8 @@ from swarmd.explain.differences import Difference, FieldChange, field_changes
 from swarmd.model.deployment.stack import StackObject
 from swarmd.model.ids import NetworkID
 from swarmd.model.network import Network, NetworkSpec
-from swarmd.stacks.content import KINDS, content_at
+from swarmd.stacks.content import KINDS
+from swarmd.store.stacks import content_at
 from swarmd.store.tables import Tables
 from swarmd.store.view import View
 

@@ -8,7 +8,6 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, NamedTuple, TypeAlias
 
 from swarmd.errors import NotFoundError
-from swarmd.model.deployment.stack import EXPIRE as EXPIRE  # noqa: PLC0414 - a released name
 from swarmd.model.deployment.stack import StackObject, StackRevision
 from swarmd.model.ids import PROPOSED
 from swarmd.model.names import APP_RECORD_LABEL, NAMESPACE_LABEL
@@ -20,7 +19,7 @@ from swarmd.ports import Timestamp
 from swarmd.store.apply import change_one
 from swarmd.store.entry import Change, Kind
 from swarmd.store.rows import ROW_OF
-from swarmd.store.stacks import content_at as content_at  # noqa: PLC0414 - a released name
+from swarmd.store.stacks import content_at
 from swarmd.store.tables import Tables
 from swarmd.store.view import View
 

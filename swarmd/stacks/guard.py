@@ -19,9 +19,9 @@ from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.service import StoredSpec
 from swarmd.model.settings import is_one_off, value
 from swarmd.model.storage.migration import is_same_image
-from swarmd.stacks.content import content_at
 from swarmd.stacks.progress import Progress
 from swarmd.store.entry import Change, PutSpec
+from swarmd.store.stacks import content_at
 from swarmd.store.view import View
 
 

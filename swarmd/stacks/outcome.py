@@ -19,11 +19,11 @@ from swarmd.model.task import TaskState
 from swarmd.stacks.content import (
     AUTOMATIC_ROLLBACK,
     changed_in,
-    content_at,
     is_empty_at,
     open_deployment,
     revisions,
 )
+from swarmd.store.stacks import content_at
 from swarmd.store.view import View
 
 #: The most services that one outcome names.

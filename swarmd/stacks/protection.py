@@ -8,8 +8,9 @@ from swarmd.model.settings import home_label, is_one_off
 from swarmd.model.spec import ModeKind, ServiceSpec
 from swarmd.model.storage.protection import Protection
 from swarmd.model.storage.volumes import PROTECTED
-from swarmd.stacks.content import REMOVE, content_at, revisions
+from swarmd.stacks.content import REMOVE, revisions
 from swarmd.store.homes import homes_of
+from swarmd.store.stacks import content_at
 from swarmd.store.view import View
 from swarmd.store.volume_records import can_stamp, list_kept_mounts, list_own_volumes
 

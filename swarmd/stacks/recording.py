@@ -31,7 +31,6 @@ from swarmd.stacks.content import (
     REMOVE,
     Key,
     by_id,
-    content_at,
     forked,
     live,
     members,
@@ -56,6 +55,7 @@ from swarmd.store.entry import (
 )
 from swarmd.store.rows import ROW_OF_PUT
 from swarmd.store.saves import NO_DATA, find_data
+from swarmd.store.stacks import content_at
 from swarmd.store.view import View
 
 #: Changes without a deployment id that are closer than this belong to one revision.

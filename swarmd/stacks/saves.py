@@ -20,9 +20,10 @@ from swarmd.model.storage.migration import is_same_image
 from swarmd.model.storage.saves import Save, StackData, Undo, UndoState
 from swarmd.model.storage.volumes import PROTECTED
 from swarmd.ports import Timestamp
-from swarmd.stacks.content import AUTOMATIC_ROLLBACK, ROLLBACK, content_at, forked, revisions
+from swarmd.stacks.content import AUTOMATIC_ROLLBACK, ROLLBACK, forked, revisions
 from swarmd.store.entry import Change, PutOperation, PutService, level_of
 from swarmd.store.saves import NO_DATA, find_data, put_data
+from swarmd.store.stacks import content_at
 from swarmd.store.view import View
 
 

@@ -14,7 +14,8 @@ from swarmd.model.names import APP_RECORD_LABEL, NAMESPACE_LABEL
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.storage.protection import is_protected
 from swarmd.stacks.branches import list_followed
-from swarmd.stacks.content import ROLLBACK, content_at, revisions
+from swarmd.stacks.content import ROLLBACK, revisions
+from swarmd.store.stacks import content_at
 from swarmd.store.view import View
 
 

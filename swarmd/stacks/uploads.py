@@ -10,9 +10,10 @@ from collections.abc import Iterator
 
 from swarmd.model.deployment.stack import StackRevision
 from swarmd.model.payload import payload_references
-from swarmd.stacks.content import Content, Key, content_at, members
+from swarmd.stacks.content import Content, Key, members
 from swarmd.store.entry import Kind
 from swarmd.store.find import find_newest
+from swarmd.store.stacks import content_at
 from swarmd.store.view import View
 
 #: Matches the name of an upload after the stack's name, such as `_file.nginx.conf.1a2b3c4d`.

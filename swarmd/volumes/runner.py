@@ -57,7 +57,7 @@ AskLeader = Callable[[str, bytes], Awaitable[bytes]]
 class Runner:
     """Runs this node's part in operations.  `export` returns the swarm's state, on a manager."""
 
-    def __init__(  # noqa: PLR0913 - released callers pass the first five one by one
+    def __init__(  # noqa: PLR0913 - one for each part that it uses
         self,
         ports: Ports,
         node_id: NodeID,

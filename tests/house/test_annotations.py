@@ -17,7 +17,7 @@ def list_annotated(module_name: str) -> Iterator[object]:
 
 
 def test_no_member_hides_a_type_from_the_annotations_of_its_class() -> None:
-    """`inspect.signature` would fail, and with it the wrappers of `legacy`."""
+    """`inspect.signature` and `help` would fail."""
     failures = []
     for name in (name_of(file) for file in files() if file.name != "__main__.py"):
         for value in list_annotated(name):

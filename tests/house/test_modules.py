@@ -4,18 +4,10 @@ import ast
 import re
 from graphlib import TopologicalSorter
 
-from swarmd.legacy.changed import ADAPTERS
-from swarmd.legacy.moved import OLD_NAMES
 from tests.house.tree import PRODUCT, ROOT, files, imports, name_of, others, parsed
 
 #: Entry points: started by a person, a script or a lazy table of commands.
 ENTRIES = {"swarmd", "swarmd.__main__", "swarmd.sim.__main__"}
-#: Loaded by the import hook, for programs that use the names of a released version.
-ENTRIES |= {
-    "swarmd." + path.partition(":")[0]
-    for path in (*OLD_NAMES.values(), *ADAPTERS.values())
-    if path.startswith("legacy.")
-}
 
 
 def test_every_module_has_a_docstring() -> None:

@@ -81,8 +81,6 @@ IO = {
     "ingress.virtual_ips": "loop stale_flows",
     "keepalived": "check config connections process",
     "kept_logs": "gather keeper lines search",
-    "legacy": "cli console daemon",
-    "legacy.worker_crypto": "certificates",
     "lib": "bell large_files tasks timeouts",
     "linux": (
         "background ca_roots clock confinement core_dumps disk exec_guard log_files "

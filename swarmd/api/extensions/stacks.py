@@ -36,7 +36,6 @@ from swarmd.stacks.content import (
     AUTOMATIC_ROLLBACK,
     ROLLBACK,
     changed_in,
-    content_at,
     everything,
     find_revision,
     forked,
@@ -56,6 +55,7 @@ from swarmd.stacks.surplus import list_stopping_services
 from swarmd.stacks.uploads import find_unneeded, is_upload
 from swarmd.store.entry import Change, Kind, PutStackRevision
 from swarmd.store.saves import list_restorable
+from swarmd.store.stacks import content_at
 from swarmd.store.view import View
 from swarmd.wire.codec import to_docker
 from swarmd.wire.templates import without_values

@@ -8,10 +8,10 @@ from collections.abc import Iterator, Sequence
 
 from swarmd.api.writes import network as decide_network
 from swarmd.errors import PreconditionError
-from swarmd.model.deployment.stack import StackRevision
+from swarmd.model.deployment.stack import EXPIRE, StackRevision
 from swarmd.model.spec import SECOND
 from swarmd.ports import Timestamp
-from swarmd.stacks.content import EXPIRE, is_empty_at, revisions
+from swarmd.stacks.content import is_empty_at, revisions
 from swarmd.stacks.recording import Author, purged, recorded
 from swarmd.store.entry import Change, Delete, Kind
 from swarmd.store.view import View

@@ -15,7 +15,7 @@ from swarmd.api.access.ownership import stack_of, stack_of_name
 from swarmd.api.writes import network, payload, service
 from swarmd.api.writes.transaction import Transaction
 from swarmd.errors import InvalidArgumentError, PreconditionError
-from swarmd.model.deployment.stack import Expiry
+from swarmd.model.deployment.stack import EXPIRE, Expiry
 from swarmd.model.ids import NodeID
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.node import Node, NodeState
@@ -24,7 +24,7 @@ from swarmd.model.storage.data_labels import OLD_COPY, make_data_labels
 from swarmd.model.storage.folders import STORE_SUFFIX, is_store
 from swarmd.model.storage.operation import KEPT_SUFFIX, Action
 from swarmd.ports import Timestamp, Volume
-from swarmd.stacks.content import EXPIRE, KINDS, Key, everything, forked, revisions
+from swarmd.stacks.content import KINDS, Key, everything, forked, revisions
 from swarmd.stacks.expiring import end_expiry
 from swarmd.stacks.recording import Author, purged, recorded
 from swarmd.store.entry import Change, Delete, Kind, PutNode

@@ -57,7 +57,7 @@ from swarmd.model.storage.migration import explain_empty_start
 from swarmd.model.storage.protection import Protection
 from swarmd.model.storage.volumes import PROTECTED, home_slot
 from swarmd.ports import Timestamp
-from swarmd.stacks.content import Key, content_at, live, members, written_since
+from swarmd.stacks.content import Key, live, members, written_since
 from swarmd.stacks.guard import find_risks
 from swarmd.stacks.manual_settings import find_kept_settings
 from swarmd.stacks.protection import find_protection, list_last_specs
@@ -67,7 +67,7 @@ from swarmd.store.data_location import Verdict, locate_data
 from swarmd.store.entry import Change, Delete, Kind, PutService, PutSpec, level_of
 from swarmd.store.find import find_newest, refer_to_node
 from swarmd.store.saves import advise_undo
-from swarmd.store.stacks import network_names
+from swarmd.store.stacks import content_at, network_names
 from swarmd.store.view import View
 from swarmd.volumes.lookups import name_of
 from swarmd.volumes.slots import refusal
@@ -87,7 +87,7 @@ class RollbackDecision:
     together with everything that they use.
     """
 
-    def __init__(  # noqa: PLR0913 - a released signature
+    def __init__(  # noqa: PLR0913 - the options are keywords
         self,
         view: View,
         now: Timestamp,

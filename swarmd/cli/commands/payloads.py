@@ -109,7 +109,7 @@ def rm_command(kind: str) -> Command:
     return rm
 
 
-def post(  # noqa: PLR0913 - a released signature
+def post(  # noqa: PLR0913 - the options are keywords
     client: Client,
     kind: str,
     name: str,

@@ -9,7 +9,6 @@ from swarmd.console import feed
 from swarmd.console.client import Client
 from swarmd.defaults import AS_HEADER
 from swarmd.health.problem import Problem, Topic
-from swarmd.legacy.shortages import Shortages
 from swarmd.lib.advice import NextStep, chain_steps, join_commands
 from swarmd.model.cluster import HOUR
 from swarmd.model.node import NodeState
@@ -177,15 +176,3 @@ async def test_an_older_leader_is_no_all_clear_even_to_a_limited_user(
     (row,) = found["problems"].values()
     assert (row["text"], "too old" in row["cause"]) == ("the problems cannot be listed", True)
     assert list(found["nodes"]) == ["n1"]
-
-
-async def test_the_released_class_still_names_what_is_lacking(daemon: Daemon) -> None:
-    placement = {"Constraints": ["node.labels.disk==ssd"]}
-    spec = service(replicas=1)
-    spec["TaskTemplate"]["Placement"] = placement
-    web = await daemon.api.create(spec)
-    await daemon.cluster.settle()
-    client = Client(daemon.host)
-    found = await Shortages(client).update({web: 1}, 0)
-    await client.aclose()
-    assert found == {web: "no node meets node.labels.disk==ssd"}

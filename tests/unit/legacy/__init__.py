@@ -1,1 +1,0 @@
-"""Calls in the forms of version 0.2.0."""
