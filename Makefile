@@ -64,7 +64,7 @@ quick-tests: setup
 test: system setup .engine/bin/docker-compose
 	$(SUITE) --tier quick --tier smoke
 
-# SHARD=N: only that shard of the slow tests, with the upgrade from the release and the unit tests of data.
+# SHARD=N: only that shard of the slow tests, with the smoke tier and the upgrade from the release.
 # Files that have passed for this source do not run again.  FRESH=1: forget them first.
 test-all: ALSO = $(PACKAGE_VENV)/bin/python
 test-all: test-tools second-python

@@ -47,7 +47,9 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
         if selected and tier not in selected:
             deselected.add(item)
         elif tier is Tier.SLOW and config.option.shard:
-            shard = SHARDS[positions[file] % len(SHARDS)] if is_striped else _load_shards()[file]
+            shard = (
+                tiers.assign_stripe(file, positions[file]) if is_striped else _load_shards()[file]
+            )
             if shard != config.option.shard:
                 deselected.add(item)
     config.hook.pytest_deselected(items=list(deselected))

@@ -8,7 +8,7 @@ import re
 import subprocess
 import sys
 from collections import Counter
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from statistics import median
 
@@ -16,9 +16,8 @@ from tools import tiers
 from tools.tiers import ROOT, SHARDS, Tier
 
 _LARGEST = 5
-#: CI first installs its tools.  Then it runs two to four tests at once, on two processors.
-_CI_SETUP_S = 300
-_CI_PARALLELISM = 2.5
+#: CI first installs its tools on one processor, and runs lint and the quick tier on the other.
+_CI_SETUP_S = 720
 
 
 def main() -> None:
@@ -82,19 +81,28 @@ def _describe_durations() -> Iterator[str]:
     totals = {tier: sum(seconds.values()) for tier, seconds in durations.items()}
     for tier, total in totals.items():
         yield f"{total / 60:7.1f} minutes: {tier}"
-    # Nothing runs beside a file that boots hosts.
-    booting = tiers.list_booting_files()
-    shards = dict.fromkeys(SHARDS, totals[tiers.STRIPED] / len(SHARDS) / _CI_PARALLELISM)
-    for file, shard in tiers.assign_shards(files, durations).items():
-        seconds = durations[Tier.SLOW].get(file, 0)
-        shards[shard] += seconds if file in booting else seconds / _CI_PARALLELISM
-    undivided = totals.keys() - {Tier.SLOW, Tier.MACHINE, tiers.STRIPED}
-    common_s = _CI_SETUP_S + sum(totals[tier] for tier in undivided) / _CI_PARALLELISM
-    shortest = (common_s + min(shards.values())) / 60
-    longest = (common_s + max(shards.values())) / 60
-    yield f"CI, by its shard: about {shortest:.0f} to {longest:.0f} minutes"
+    minutes = [(_CI_SETUP_S + seconds) / 60 for seconds in _estimate_shards(files, durations)]
+    yield f"CI, by its shard: about {min(minutes):.0f} to {max(minutes):.0f} minutes"
     unrecorded = set(files).difference(*durations.values())
     yield f"{len(unrecorded)} of {len(files)} files have no time; `make test-all RECORD=1` records it"
+
+
+def _estimate_shards(files: Sequence[str], durations: tiers.Durations) -> Iterator[float]:
+    """Yield the seconds that the run of each shard takes."""
+
+    def estimate_tier(tier: str) -> float:
+        return sum(tiers.share_time(file, seconds) for file, seconds in durations[tier].items())
+
+    common_s = estimate_tier(Tier.SMOKE) + estimate_tier(Tier.UPGRADE)
+    common_s += estimate_tier(tiers.STRIPED) / len(SHARDS)
+    booting = set(tiers.list_booting_files())
+    costs = tiers.estimate_costs(files, durations)
+    shards = tiers.assign_shards(files, durations)
+    for shard in SHARDS:
+        own = {file for file in files if shards[file] == shard}
+        together_s = common_s + sum(costs[file] for file in own - booting)
+        longest_s = max((durations[Tier.SLOW].get(file, 0) for file in own - booting), default=0)
+        yield max(together_s, longest_s) + sum(costs[file] for file in own & booting)
 
 
 def _list_largest(heading: str, sizes: Mapping[str, int]) -> Iterator[str]:

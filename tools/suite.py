@@ -41,6 +41,8 @@ _NICENESS = 10
 #: Runs that end together remove the same old temporary folders, and the slower one warns.
 _ALLOW_CLEANUP_RACE = "-Wdefault:(rm_rf) error:pytest.PytestWarning"
 _SEEDS_TEST = "tests/sim/test_seeds.py::test_what_was_broken_and_healed_is_well"
+#: The second Python runs so many seeds, and with a shard one of them.
+_SECOND_SEEDS = 3
 _INTERRUPTIONS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 
@@ -108,7 +110,7 @@ def _parse_args() -> argparse.Namespace:
     add = parser.add_argument
     add("--tier", action="append", choices=_TIERS, help="run this tier; repeatable (default: all)")
     add("--quick", action="append_const", dest="tier", const=Tier.QUICK, help="--tier quick")
-    add("--shard", choices=[*map(str, SHARDS), "auto"], help="run it, upgrade and data")
+    add("--shard", choices=[*map(str, SHARDS), "auto"], help="run it, smoke and upgrade")
     add("--area", default="", help="run only the files whose path contains this text")
     add("--also", metavar="PYTHON", help="also run most unit tests and some seeds with this Python")
     add("--record", action="store_true", help="write the durations to tests/durations.json")
@@ -194,13 +196,15 @@ def _conclude(args: argparse.Namespace, outcomes: Sequence[_Outcome], troubles: 
 
 
 def _sum_durations(outcome: _Outcome, *, is_shard: bool) -> tiers.Durations:
-    """A remembered test has the time of its run.  A file that has not passed keeps its old time."""
+    """A remembered test has the time of its run.  A file that has not passed keeps its old time.
+
+    So do striped cases after a shard, which has run too few of them to tell.
+    """
     durations: dict[str, dict[str, float]] = defaultdict(lambda: defaultdict(float))
     unfinished = outcome.list_unfinished_files()
     for result in outcome.results:
-        if result.file not in unfinished:
-            scale = len(SHARDS) if is_shard and result.tier == tiers.STRIPED else 1
-            durations[result.tier][result.file] += scale * result.seconds
+        if result.file not in unfinished and not (is_shard and result.tier == tiers.STRIPED):
+            durations[result.tier][result.file] += result.seconds
     return durations
 
 
@@ -266,7 +270,7 @@ class _Planner:
         listed = self._second_notes / "files"
         listed.write_text("\n".join(files))
         options = ("-q", "-p", "tests.few_swarms", f"@{listed}")
-        seeds = [args.shard] if args.shard else range(3)
+        seeds = [args.shard % _SECOND_SEEDS] if args.shard else range(_SECOND_SEEDS)
         simulations = [f"{_SEEDS_TEST}[seed {seed}]" for seed in seeds]
         simulating = self._plan_pytest(args.also, self._second_notes, "-q", *simulations)
         return [

@@ -5,8 +5,7 @@ Files are named by their path from the project's root.  `tests/selection.py` app
 
 import hashlib
 import json
-import re
-from collections import defaultdict
+import zlib
 from collections.abc import Collection, Iterable, Mapping
 from enum import StrEnum
 from pathlib import Path
@@ -14,18 +13,20 @@ from pathlib import Path
 from tools import imports
 
 ROOT = Path(__file__).parents[1]
-SHARDS = range(1, 13)
+SHARDS = range(1, 31)
 #: The mark of a long list of independent cases, such as seeds.  The shards take them in turn.
 STRIPED = "striped"
 _DURATIONS = ROOT / "tests" / "durations.json"
-#: Assumed for a file that has no recorded duration yet.
+#: Assumed for a file that has no recorded duration yet: one without engines, and one with them.
 _DEFAULT_DURATION_S = 10.0
+_DEFAULT_ENGINE_DURATION_S = 200.0
 #: A test file boots hosts with systemd if it imports this module, directly or not.
 _BOOTING_MODULE = "tests/real/booted.py"
 #: This one boots them in another process.
 _BOOTING_BENCHMARK = "tests/benchmarks/test_booted_hosts.py"
-#: So many files with engines run at once, unless one boots hosts.
-_LABS = 3
+#: So many files advance at once on two processors.  Those with engines wait much of their time.
+_ENGINE_PARALLELISM = 2.5
+_COMPUTING_PARALLELISM = 2.0
 
 #: Seconds by file, for each tier and for `STRIPED`.
 Durations = Mapping[str, Mapping[str, float]]
@@ -37,17 +38,12 @@ class Tier(StrEnum):
     QUICK = "quick"
     SMOKE = "smoke"
     UPGRADE = "upgrade"
-    DATA = "data"
     SLOW = "slow"
     MACHINE = "machine"
 
 
 #: What the run of a shard selects.  Only the last one is divided.
-SHARD_TIERS = (Tier.UPGRADE, Tier.DATA, Tier.SLOW)
-#: The unit tests of what can lose data.  The mark `slow` puts them into `Tier.DATA`, not into a shard.
-_DATA_FILES = re.compile(
-    r"tests/unit/(advice/|.*(volume|mirror|failover|backup|restore|homes|stateful))"
-)
+SHARD_TIERS = (Tier.SMOKE, Tier.UPGRADE, Tier.SLOW)
 QUICK_FOLDERS = ("tests/house", "tests/unit")
 #: These tests know no real time, so they may wait for a processor as long as it takes.
 COMPUTING_FOLDERS = ("tests/sim", "tests/fuzz")
@@ -67,8 +63,7 @@ def get_folder(file: str) -> str:
 def get_tier(file: str, marks: Collection[str] = ()) -> Tier | None:
     """Return the tier of a test with these marks, or None if no command runs its folder."""
     default = _FOLDER_TIERS.get(get_folder(file))
-    tier = default and next((tier for tier in Tier if tier in marks), default)
-    return Tier.DATA if tier is Tier.SLOW and _DATA_FILES.match(file) else tier
+    return default and next((tier for tier in Tier if tier in marks), default)
 
 
 def list_test_files(root: Path = ROOT) -> list[str]:
@@ -87,29 +82,45 @@ def list_booting_files(root: Path = ROOT) -> list[str]:
     ]
 
 
-def assign_shards(files: Iterable[str], durations: Durations) -> dict[str, int]:
-    """Give each file, the longest first, to the shard that has the least to do.
+def share_time(file: str, seconds: float) -> float:
+    """Return how much tests of this duration prolong a run, if others run beside them."""
+    has_engines = get_folder(file) in ENGINE_FOLDERS
+    return seconds / (_ENGINE_PARALLELISM if has_engines else _COMPUTING_PARALLELISM)
 
-    Files with engines are balanced separately, because much of their time is waiting.  A file's
-    other unit tests count too, because its shard repeats them with a second version of Python.
-    A file that boots hosts takes the place of all labs.
+
+def estimate_costs(files: Iterable[str], durations: Durations) -> dict[str, float]:
+    """Return the seconds by which each file prolongs its shard.
+
+    Quick tests count too, because the shard repeats them with a second version of Python.
+    Nothing runs beside a file that boots hosts.
     """
     booting = list_booting_files()
+    costs = {}
+    for file in files:
+        if any(file in recorded for recorded in durations.values()):
+            seconds = sum(durations.get(tier, {}).get(file, 0) for tier in (Tier.QUICK, Tier.SLOW))
+        elif get_folder(file) in ENGINE_FOLDERS:
+            seconds = _DEFAULT_ENGINE_DURATION_S
+        else:
+            seconds = _DEFAULT_DURATION_S
+        costs[file] = seconds if file in booting else share_time(file, seconds)
+    return costs
 
-    def estimate(file: str) -> float:
-        if not any(file in recorded for recorded in durations.values()):
-            return _DEFAULT_DURATION_S
-        counted = (Tier.QUICK, Tier.DATA, Tier.SLOW)
-        seconds = sum(durations.get(tier, {}).get(file, 0) for tier in counted)
-        return _LABS * seconds if file in booting else seconds
 
-    loads: dict[bool, dict[int, float]] = defaultdict(lambda: dict.fromkeys(SHARDS, 0.0))
+def assign_shards(files: Iterable[str], durations: Durations) -> dict[str, int]:
+    """Give each file, the costliest first, to the shard that has the least to do."""
+    costs = estimate_costs(files, durations)
+    loads = dict.fromkeys(SHARDS, 0.0)
     shards = {}
-    for file in sorted(files, key=lambda file: (-estimate(file), file)):
-        load = loads[get_folder(file) in ENGINE_FOLDERS]
-        shards[file] = min(SHARDS, key=load.__getitem__)
-        load[shards[file]] += estimate(file)
+    for file in sorted(costs, key=lambda file: (-costs[file], file)):
+        shards[file] = min(SHARDS, key=loads.__getitem__)
+        loads[shards[file]] += costs[file]
     return shards
+
+
+def assign_stripe(file: str, position: int) -> int:
+    """Return the shard of a striped case.  Each file begins at another, as most have few cases."""
+    return SHARDS[(zlib.crc32(file.encode()) + position) % len(SHARDS)]
 
 
 def choose_shard(root: Path = ROOT) -> int:

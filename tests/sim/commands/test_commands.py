@@ -4,7 +4,7 @@ import pytest
 
 from tests.sim.commands.sequences import draw, run
 
-pytestmark = pytest.mark.data
+pytestmark = pytest.mark.striped
 
 
 @pytest.mark.parametrize("seed", [*range(1, 9), 11, 14, 28])

@@ -6,7 +6,7 @@ import pytest
 
 from tests.sim.commands.sequences import draw, run
 
-pytestmark = pytest.mark.data
+pytestmark = pytest.mark.striped
 
 #: Advice that did not end its trouble: a seed, and how many of its steps lead there.
 DEAD_ENDS = {

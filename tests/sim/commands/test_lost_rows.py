@@ -4,7 +4,7 @@ import pytest
 
 from tests.sim.commands.sequences import draw, draw_commands, run
 
-pytestmark = pytest.mark.data
+pytestmark = pytest.mark.striped
 
 _ROLLBACK = "swarmd stack rollback --no-resolve-image --detach blog"
 _BACK_UP = "swarmd volume backup blog_{db}"

@@ -24,7 +24,7 @@ from tests.unit.advice.conftest import ROW, Site
 from tests.unit.advice.helpers.daily import run
 from tests.unit.daemon.swarm import Swarm
 
-pytestmark = pytest.mark.data
+pytestmark = pytest.mark.slow
 
 FIRST = "registry.test/app:1"
 SECOND = "registry.test/app:2"

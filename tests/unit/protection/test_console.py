@@ -13,7 +13,7 @@ from tests.advice import find_commands
 from tests.unit.advice.helpers.chores import do, judge, plan
 from tests.unit.protection.conftest import DB, PROTECT, Blog
 
-pytestmark = pytest.mark.data
+pytestmark = pytest.mark.slow
 
 BUCKET = {
     "location": "s3:https://127.0.0.1:1/bucket",

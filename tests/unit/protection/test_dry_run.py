@@ -6,7 +6,7 @@ from swarmd.client.http import Client
 from swarmd.sim.fakes.volumes import Storage
 from tests.unit.protection.conftest import DB, PROTECT, WEB, Blog
 
-pytestmark = [pytest.mark.slow, pytest.mark.data]
+pytestmark = pytest.mark.slow
 
 
 def show(blog: Blog, flags: str = "") -> str:

@@ -6,7 +6,7 @@ from swarmd.store.losses import find_last_backup
 from tests.advice import find_commands
 from tests.unit.protection.conftest import DB, PROTECT, WEB, Blog
 
-pytestmark = pytest.mark.data
+pytestmark = pytest.mark.slow
 
 DOUBT = "may lack the data of its last backup"
 

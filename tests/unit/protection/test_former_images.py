@@ -8,7 +8,7 @@ from tests.sim.commands import ways
 from tests.unit.advice.helpers.chores import do
 from tests.unit.protection.conftest import Blog
 
-pytestmark = pytest.mark.data
+pytestmark = pytest.mark.slow
 
 OLD = "registry.test/store:1"
 NEW = "registry.test/store:2"

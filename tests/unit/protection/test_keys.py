@@ -17,7 +17,7 @@ from swarmd.volumes.repository import find_credentials
 from tests.advice import find_commands
 from tests.unit.protection.conftest import DB, PROTECT, WEB, Blog
 
-pytestmark = [pytest.mark.slow, pytest.mark.data]
+pytestmark = pytest.mark.slow
 
 BUCKET = PROTECT.split()[-1]
 

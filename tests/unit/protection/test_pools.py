@@ -10,7 +10,7 @@ from swarmd.volumes.lookups import describe_full_pool
 from tests.advice import find_commands
 from tests.unit.protection.conftest import PROTECT, Blog
 
-pytestmark = [pytest.mark.slow, pytest.mark.data]
+pytestmark = pytest.mark.slow
 
 GIB = 1 << 30
 _numbers = itertools.count()

@@ -15,7 +15,7 @@ from swarmd.sim.fakes.volumes import SimArchive
 from tests.unit.advice.helpers.chores import judge
 from tests.unit.protection.conftest import DB, PROTECT, UP, WEB, Blog
 
-pytestmark = [pytest.mark.slow, pytest.mark.data]
+pytestmark = pytest.mark.slow
 
 SETTINGS = {BACKUP, MIRROR, FAILOVER_MAX_LOSS}
 

@@ -11,7 +11,6 @@ from tests.unit.protection.conftest import DB, PROTECT, WEB, Blog
 
 pytestmark = [
     pytest.mark.slow,
-    pytest.mark.data,
     pytest.mark.parametrize("one_host", [6], indirect=True, ids=["six hosts"]),
 ]
 

@@ -11,7 +11,7 @@ from swarmd.sim.fakes.volumes import SimArchive
 from swarmd.volumes.repository import find_repository_failures, find_secret_name
 from tests.unit.protection.conftest import DB, PROTECT, WEB, Blog
 
-pytestmark = [pytest.mark.slow, pytest.mark.data]
+pytestmark = pytest.mark.slow
 
 BUCKET = PROTECT.split()[-1]
 NOTICE_S = 60

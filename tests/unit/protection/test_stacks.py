@@ -31,7 +31,7 @@ from tests.unit.protection import conftest
 from tests.unit.protection.conftest import PROTECT, UP, Blog
 from tests.unit.volumes.story import Story
 
-pytestmark = [pytest.mark.slow, pytest.mark.data]
+pytestmark = pytest.mark.slow
 
 COPIES = {BACKUP, MIRROR, FAILOVER_MAX_LOSS}
 DB = {"image": "mariadb", "volumes": ["data:/var/lib/mysql"]}

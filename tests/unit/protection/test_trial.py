@@ -7,7 +7,7 @@ from swarmd.model.storage.operation import Phase
 from tests.unit.advice.helpers.chores import judge
 from tests.unit.protection.conftest import DB, PROTECT, WEB, Blog
 
-pytestmark = [pytest.mark.slow, pytest.mark.data]
+pytestmark = pytest.mark.slow
 
 PROXY = {
     "cap_add": ["SYS_TIME"],

@@ -18,7 +18,7 @@ from tests.advice import find_commands
 from tests.sim.commands import docker
 from tests.unit.protection.conftest import DB, PROTECT, UP, WEB, Blog
 
-pytestmark = pytest.mark.data
+pytestmark = pytest.mark.slow
 
 COPIES = {BACKUP, MIRROR, FAILOVER_MAX_LOSS}
 UPDATE = "swarmd service update -d --no-resolve-image"

@@ -6,7 +6,17 @@ import sys
 
 import pytest
 
-from tools.tiers import ROOT, SHARDS, Tier, assign_shards, choose_shard, get_tier, merge_durations
+from tools.tiers import (
+    ROOT,
+    SHARDS,
+    Tier,
+    assign_shards,
+    assign_stripe,
+    choose_shard,
+    get_tier,
+    list_booting_files,
+    merge_durations,
+)
 
 PLAIN = "def test_plain(): ...\n"
 FILES = {
@@ -23,10 +33,6 @@ FILES = {
     [
         ("tests/unit/api/test_a.py", ["parametrize"], Tier.QUICK),
         ("tests/unit/api/test_a.py", ["slow"], Tier.SLOW),
-        ("tests/unit/api/test_a.py", ["slow", "data"], Tier.DATA),
-        ("tests/unit/volumes/test_a.py", [], Tier.QUICK),
-        ("tests/unit/volumes/test_a.py", ["slow"], Tier.DATA),
-        ("tests/real/data/test_volumes.py", ["real"], Tier.SLOW),
         ("tests/real/test_a.py", ["real"], Tier.SLOW),
         ("tests/real/test_a.py", ["upgrade"], Tier.UPGRADE),
         ("tests/new/test_a.py", ["slow"], None),
@@ -56,10 +62,24 @@ def test_shards_are_balanced_by_duration_whatever_the_order_of_the_files():
         assert sum(seconds[file] for file in seconds if shards[file] == shard) == 100
 
 
+def test_a_shard_with_a_long_file_that_boots_hosts_gets_nothing_else():
+    booting = list_booting_files()[0]
+    seconds = {f"tests/real/test_{number}.py": 500 for number in range(len(SHARDS))}
+    seconds |= {f"tests/unit/test_{number}.py": 100 for number in range(len(SHARDS))}
+    seconds[booting] = 500
+    shards = assign_shards(seconds, {"slow": seconds})
+    assert [file for file in shards if shards[file] == shards[booting]] == [booting]
+
+
+def test_short_lists_of_striped_cases_reach_all_shards():
+    files = [f"tests/sim/test_{number}.py" for number in range(len(SHARDS))]
+    assert {assign_stripe(file, case) for file in files for case in range(10)} == set(SHARDS)
+
+
 def test_only_the_source_and_the_tests_choose_the_shard(tmp_path):
     def vary(name):
         (tmp_path / name).parent.mkdir(exist_ok=True)
-        for number in range(100):
+        for number in range(20 * len(SHARDS)):
             (tmp_path / name).write_text(str(number))
             yield choose_shard(tmp_path)
 

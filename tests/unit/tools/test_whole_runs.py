@@ -214,6 +214,12 @@ def test_remembered_times_are_recorded_and_those_of_unfinished_files_are_not():
     assert suite._sum_durations(outcome, is_shard=False) == {"slow": {"old.py": 5, "new.py": 7}}
 
 
+def test_a_shard_records_no_time_of_striped_cases():
+    results = [Result(2, f"{tier}.py::a", tier, has_failed=False) for tier in ("slow", "striped")]
+    outcome = suite._Outcome(results, set(), {})
+    assert suite._sum_durations(outcome, is_shard=True) == {"slow": {"slow.py": 2}}
+
+
 def test_a_failed_teardown_of_the_session_is_never_remembered_as_a_pass(project):
     leaking = "import pytest\n@pytest.fixture(scope='session')\ndef lab():\n    yield\n    1 / 0\n"
     project.write("tests/unit/test_a.py", leaking + "def test_a(lab): ...")
