@@ -129,7 +129,7 @@ node = LazyGroup(
             "swarmd.cli.commands.node:demote",
             "Demote one or more nodes from manager in the swarm",
         ),
-        "drain": ("swarmd.cli.commands.volume.operations:drain", "Move all tasks off a node"),
+        "drain": ("swarmd.cli.commands.volume.drain:drain", "Move all tasks off a node"),
         "inspect": (
             "swarmd.cli.commands.node:inspect",
             "Display detailed information on one or more nodes",

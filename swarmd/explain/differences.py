@@ -21,6 +21,7 @@ from swarmd.model.payload import Payload
 from swarmd.model.service import Service
 from swarmd.model.settings import is_sticky
 from swarmd.model.storage.homes import volumes_of
+from swarmd.model.storage.operation import Action, Phase
 from swarmd.model.task import Task, TaskState
 from swarmd.store.usage import reservations
 from swarmd.store.view import View
@@ -310,6 +311,15 @@ class _ServiceComparison:
         service = self._before.service(self._id)
         if service is None or not any(
             task.before and task.after and task.before != task.after for task in tasks
+        ):
+            return ()
+        moves = self._after.operations().values()
+        if any(
+            move.action is Action.MOVE
+            and move.phase is Phase.DONE
+            and service.name in (move.service, *move.sharers)
+            and move != self._before.operations().get(move.id)
+            for move in moves
         ):
             return ()
         mounted = volumes_of(self._before.spec(service))

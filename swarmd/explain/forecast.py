@@ -9,7 +9,7 @@ their runs are not effects of the changes.  This module does no I/O.
 import copy
 import itertools
 from collections import Counter
-from collections.abc import Generator, Iterator
+from collections.abc import Callable, Generator, Iterator, Sequence
 
 import msgspec
 
@@ -47,9 +47,19 @@ def next_state(task: Task) -> TaskState | None:
 
 
 class Forecast:
-    """A copy of the cluster's state on which the leader and the agents are simulated."""
+    """A copy of the cluster's state on which the leader and the agents are simulated.
 
-    def __init__(self, view: View, now: Timestamp) -> None:
+    `move_data` returns the next changes of the moves of volumes.  Without it, no data moves, and a
+    task whose data is about to move stays where it is.
+    """
+
+    def __init__(
+        self,
+        view: View,
+        now: Timestamp,
+        move_data: Callable[[View, Timestamp], Sequence[Change]] | None = None,
+    ) -> None:
+        self._move_data = move_data
         self._tables = Tables.of(view)
         self._now = now
         self._end = now + HORIZON
@@ -127,12 +137,19 @@ class Forecast:
         """Simulate until nothing changes any more; yields between steps so other work can run."""
         while True:
             yield from self.decide()
-            if not (yield from self._run_agents()):
+            if not ((yield from self._run_agents()) or self._run_moves()):
                 wake = self._work_queue.next_wake()
                 if wake is None or wake > self._end:
                     return
                 self._now = max(self._now, wake)
             yield
+
+    def _run_moves(self) -> bool:
+        """Take the moves of volumes one step further, and return whether there was such a step."""
+        changes = self._move_data(self.view(), self._now) if self._move_data else ()
+        if changes:
+            self.change(*changes)
+        return bool(changes)
 
     def _run_control_round(self) -> None:
         due_work = self._work_queue.take(self._tables, self._now)

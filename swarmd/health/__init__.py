@@ -20,6 +20,7 @@ answers      routes whose clients get errors, and ejected tasks
 guards       routes whose access restriction clients can bypass
 losses       slots that have lost their data, or may have old data
 left_data    data that slots without a home have left on other nodes
+data_moves   data that cannot leave a drained node, or one that the constraints exclude
 earlier_data  services on new volumes, beside a backup or a renamed project with their earlier data
 failovers    slots that could not fail over, or have left writes behind
 host_failure  what the failure of one host would stop and lose

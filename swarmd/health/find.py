@@ -17,6 +17,7 @@ from swarmd.health._image_copies import find_single_images
 from swarmd.health.answers import find_failed_answers
 from swarmd.health.branches import find_branch_problems
 from swarmd.health.clocks import find_wrong_clocks
+from swarmd.health.data_moves import find_unmoved_data
 from swarmd.health.earlier_data import find_earlier_backups, find_renamed_projects
 from swarmd.health.expiries import find_stalled_expiries
 from swarmd.health.failovers import examine_failovers
@@ -135,6 +136,7 @@ def examine(view: View, facts: Facts, crypto: Crypto, now: Timestamp) -> Iterato
     yield from find_left_data(view)
     yield from find_renamed_projects(view, now)
     yield from find_lost_owners(view)
+    yield from find_unmoved_data(view)
     yield from examine_failovers(view, now)
     yield from find_wrong_clocks(view, facts)
     yield from find_doubts(view)

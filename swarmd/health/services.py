@@ -17,12 +17,13 @@ from collections.abc import Iterator, Sequence
 
 from msgspec.structs import replace
 
+from swarmd.dispatcher.control.data_moves import is_about_to_move
 from swarmd.dispatcher.control.restart import given_up_task
 from swarmd.dispatcher.control.slots import key_of
 from swarmd.dispatcher.control.spared import is_serving_unattended
 from swarmd.dispatcher.control.versions import last_good
 from swarmd.dispatcher.scheduler.data_steps import advise_readying
-from swarmd.dispatcher.scheduler.lost_data import advise_recovering, explain_loss, format_slots
+from swarmd.dispatcher.scheduler.lost_data import advise_recovering, explain_loss
 from swarmd.dispatcher.scheduler.misplaced_data import advise_on_data_wait
 from swarmd.dispatcher.scheduler.readiness import waits
 from swarmd.dispatcher.scheduler.stateful import (
@@ -35,6 +36,7 @@ from swarmd.dispatcher.scheduler.stateful import (
     slot_of,
 )
 from swarmd.explain.service import name_image_id, refusing_nodes
+from swarmd.health.data_moves import advise_on_unmoved_data
 from swarmd.health.hosts import node_key
 from swarmd.health.losses import doubt_key, loss_key, unusable_key
 from swarmd.health.problem import (
@@ -58,7 +60,7 @@ from swarmd.lib.advice import Advice, NextStep, merge_steps
 from swarmd.model.deployment.project import is_compose
 from swarmd.model.ids import NodeID
 from swarmd.model.names import NAMESPACE_LABEL
-from swarmd.model.node import Availability, Node, NodeState
+from swarmd.model.node import Node, NodeState
 from swarmd.model.receiver import Severity
 from swarmd.model.service import Service
 from swarmd.model.settings import ONE_SHOT, is_sticky
@@ -255,10 +257,13 @@ class Examiner:
         elif advice := _advise_on_former_owner(view, service, first):
             cause = f"{called(view, first)} {wait_phrase}: {advice.cause}"
             steps = advice.steps
-        elif not follows and (advice := _advise_on_drained_home(view, first)):
+        elif not follows and (advice := _advise_on_unmoved_data(view, service, first)):
             cause = f"{called(view, first)} {wait_phrase}: {advice.cause}"
-            steps = advice.steps
+            steps = (*advise_on_constraints(nodes), *advice.steps)
             needs_action = True
+        elif any(is_about_to_move(view, service, first.slot, home) for home in homes(view, first)):
+            cause = f"{called(view, first)} {wait_phrase} for the move of its data"
+            has_open_volume_operation = True
         elif not follows:
             follows = _find_save_obstacle(view, service)
             corrections = advise_on_constraints(nodes)
@@ -378,16 +383,10 @@ def _advise_on_former_owner(view: View, service: Service, task: Task) -> Advice 
     return advise_on_data_wait(view, spec, task.slot) if is_sticky(spec.labels) else None
 
 
-def _advise_on_drained_home(view: View, task: Task) -> Advice | None:
-    """Advise on a task whose data is on a node that answers, but is drained."""
+def _advise_on_unmoved_data(view: View, service: Service, task: Task) -> Advice | None:
     for home in homes(view, task):
-        is_drained = home.spec.availability is Availability.DRAIN
-        if is_drained and home.status.state is NodeState.READY and home.status.engine_reachable:
-            steps = [advise_readying(view, home)]
-            if any(node.is_ready for node in view.nodes().values()):
-                args = ("swarmd", "volume", "move", format_slots([slot_of(view, task)]))
-                steps.append(NextStep("move its data to another node", args))
-            return Advice(f"its data is on {home.hostname or home.id}, which is drained", steps)
+        if advice := advise_on_unmoved_data(view, service, slot_of(view, task), home):
+            return advice
     return None
 
 

@@ -205,8 +205,6 @@ MANIFESTS_LEVEL = 10
 #: Adds to a revision its source and warnings, to a service the settings of its files, and to a
 #: followed commit its fingerprint and whether it waits for a person.
 PROJECTS_LEVEL = 10
-#: The leader finishes a drain with data.
-DRAINS_LEVEL = 10
 #: Adds overlays that extend a host's bridge.
 EXTENSIONS_LEVEL = 10
 #: Adds leases that are renewed outside a session or revoked for a failed pool, and the delay after

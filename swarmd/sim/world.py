@@ -66,6 +66,7 @@ class Machine:
         self.is_up = False
         #: Whether it was asked to leave the swarm, which removes its containers.
         self.is_leaving = False
+        self.meters = IdleMeters()
         #: The socket that systemd hands to the next daemon.
         self.held_socket: HeldSocket | None = HeldSocket(SWARMD_PATH, inode=1)
 
@@ -172,7 +173,7 @@ class World:
             network=SimNetwork(self.fabric, process),
             engine=SimEngine(machine.engine, lambda: process.is_alive),
             kernel=kernel,
-            meters=IdleMeters(),
+            meters=machine.meters,
             pool_maker=SimPoolMaker(machine.engine, lambda: process.is_alive),
             pool=SimPool(machine.engine, lambda: process.is_alive),
             volume_files=SimVolumeFiles(machine.engine, lambda: process.is_alive),

@@ -471,11 +471,10 @@ def _describe_protection(
     owner = spec.labels.get(SHARED_HOME, name)
     for home in homes_of(view, home_label(owner, 1)):
         if not matches(spec.constraints, home):
-            cause = (
-                f"{name} stops, because its constraints exclude {home.hostname}, which has its data"
+            yield (
+                f"the constraints of {name} exclude {home.hostname}, which has its data. It moves "
+                "with that data, or stops if no other node can take it: see `swarmd volume ps`"
             )
-            move = NextStep("move the data instead", ("swarmd", "volume", "move", f"{owner}.1"))
-            yield str(Advice(cause, (NextStep("deploy the former constraints"), move)))
     if owner == name or is_owner(view, owner):
         return
     if _is_out_of_reach(view, owner):

@@ -52,7 +52,8 @@ Decide (no I/O):
     messages    defines the types of those orders and reports
     repository  locates the backups, and derives the password of each service
     ancestry    tells this swarm's backups from those of other swarms, even with the same id
-    drains        drains a node once all its slots have been moved away
+    drains      queues the moves of the slots that must leave their homes, as for a drain
+    _drain_attempts  decides whether such a move is still needed, and which node it tries next
     former_names  lets backups follow their volumes when a service is renamed
     status      describes an operation to users, and finds what is wrong with the backups
 

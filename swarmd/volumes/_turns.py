@@ -11,6 +11,7 @@ from swarmd.model.storage.operation import Action, Mode, Operation, Phase
 from swarmd.model.storage.volumes import SHARED_HOME
 from swarmd.ports import Timestamp
 from swarmd.store.view import View
+from swarmd.volumes._drain_attempts import is_drain_move
 from swarmd.volumes.requests import WaitError
 
 #: The longest that a deployment or a rollback waits for a home: two minutes.  A fail-over takes
@@ -43,12 +44,14 @@ def priority_key(operation: Operation) -> tuple[bool, bool, int, Timestamp, str]
     )
 
 
-def has_waited_too_long(operation: Operation, error: WaitError, now: Timestamp) -> bool:
-    """Return whether to give up an operation that a release or a stopped stack is waiting for.
+def has_waited_too_long(view: View, operation: Operation, error: WaitError, now: Timestamp) -> bool:
+    """Return whether to give up an operation that a release, a stopped stack or a drain waits for.
 
     Waiting for another operation does not count, because that operation will end.  What else an
     operation waits for, such as a home that is down, may never come.
     """
+    if is_drain_move(view, operation):
+        return operation.phase is Phase.QUEUED and not isinstance(error, TurnError)
     is_stuck = operation.phase in (Phase.QUEUED, Phase.ONLINE) and not isinstance(error, TurnError)
     return bool(operation.revision) and is_stuck and now - operation.since > _MAX_STACK_WAIT
 

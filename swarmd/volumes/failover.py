@@ -21,6 +21,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
+from swarmd.dispatcher.control.data_moves import has_given_up
 from swarmd.dispatcher.control.homes import LEASE_MARGIN, make_lease
 from swarmd.dispatcher.control.restart import may_run
 from swarmd.dispatcher.control.spared import is_serving_unattended
@@ -129,12 +130,25 @@ def list_failover_slots(
 def asks_for_failover(view: View, service: Service, slot: int, home: Node) -> bool:
     """Return whether the slot should leave this home if the home dies.
 
-    A slot does not leave a drained home, which has stopped its slots already.
+    A slot leaves a drained home only if that dies before the drain has moved the slot's data.
     """
     if not (failover_max_loss(view.spec(service).labels) and follows_schedule(view, service, slot)):
         return False
     is_only_home = len(homes_of(view, home_label(service.name, slot))) == 1
-    return is_only_home and home.spec.availability is not Availability.DRAIN
+    is_drained = home.spec.availability is Availability.DRAIN
+    return is_only_home and (not is_drained or _was_leaving(view, service, slot, home))
+
+
+def _was_leaving(view: View, service: Service, slot: int, home: Node) -> bool:
+    """Return whether the slot still runs on its drained home, or did until that went down."""
+    if has_given_up(view, service.name, slot, home):
+        return False
+    if home.status.state is not NodeState.DOWN:
+        return True
+    move = view.operations().get(operation_id(service.name, slot, Action.MOVE))
+    if move is None or move.source != home.id:
+        return False
+    return not move.has_ended or (move.phase is Phase.FAILED and move.since >= home.status.since)
 
 
 def plan_failovers(

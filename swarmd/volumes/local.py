@@ -70,6 +70,16 @@ class LocalVolumes:
             volumes.append(volume)
         return volumes
 
+    async def create_unused(self, move: Operation) -> None:
+        """Create the slot's volumes that no task has mounted yet, as its next task would.
+
+        One update may bring both a new volume, and a constraint that makes the slot move.
+        """
+        known = {*await self._index_volumes(), *(stamp.name for stamp in move.source_stamps)}
+        for volume in move.volumes:
+            if volume.name not in known:
+                await self._engine.create_volume(volume.name, volume.labels)
+
     async def _check_stamp(self, operation: Operation, volume: Volume) -> None:
         """Raise PreconditionError if the volume is not the copy that the operation is to read.
 
@@ -132,21 +142,24 @@ class LocalVolumes:
         if pool and paths:
             paths = await pool.place(operation, incoming)
         if paths:
-            await self.check_room(paths[0], size_bytes)
+            await self.check_room(paths[0], size_bytes, is_for_drain=operation.is_for_drain)
         return paths
 
-    async def check_room(self, path: str, size_bytes: int) -> None:
+    async def check_room(self, path: str, size_bytes: int, *, is_for_drain: bool = False) -> None:
         """Raise unless `size_bytes` and a reserve fit on the file system of `path`.
 
-        If the path is in the pool, try to make room there first.
+        If the path is in the pool, try to make room there first.  A pool that grows leaves a fifth
+        of the disk free, and so does the move of a drain, for which nobody has chosen this node.
         """
-        needed = size_bytes + SPARE_BYTES
         if f"/{POOL_NAME}/" in path:
-            await make_room(self._ports, needed)
-        elif (free := (await self._meters.disk(path)).free_bytes) < needed:
+            await make_room(self._ports, size_bytes + SPARE_BYTES)
+            return
+        disk = await self._meters.disk(path)
+        reserve = max(SPARE_BYTES, disk.total_bytes // 5 if is_for_drain else 0)
+        if disk.free_bytes < size_bytes + reserve:
             raise PreconditionError(
-                f"the data needs {size_text(size_bytes)} and a reserve of {size_text(SPARE_BYTES)}, and on the engine's disk "
-                f"{size_text(free)} are free: make room. `swarmd volume ls --orphans` may help"
+                f"the data needs {size_text(size_bytes)} and a reserve of {size_text(reserve)}, and on the engine's disk "
+                f"{size_text(disk.free_bytes)} are free: make room. `swarmd volume ls --orphans` may help"
             )
 
     async def check_replaceable(self, operation: Operation) -> None:

@@ -5,8 +5,8 @@ A *mirror* keeps a copy of a slot's volumes on a second node, to which the slot 
 *save* is a copy of a stack's data from before a deployment, and an *undo* restores a save during a
 rollback.
 
-The pure modules `schedule`, `mirrors.plan`, `failover` and `phases` decide what to change, and this
-loop commits their decisions.  It reads the state with `store.view()`, which is a snapshot, or with
+The pure modules `schedule`, `drains`, `mirrors.plan`, `failover` and `phases` decide what to change,
+and this loop commits their decisions.  It reads the state with `store.view()`, which is a snapshot, or with
 the cheaper `store.glance()`, which is valid only until the next `await`.
 """
 
@@ -24,7 +24,7 @@ from swarmd.model.deployment.stack import stack_in
 from swarmd.model.ids import NodeID, RequestID
 from swarmd.model.node import Node
 from swarmd.model.service import Service
-from swarmd.model.settings import failover_max_loss, home_service, mirror_interval
+from swarmd.model.settings import failover_max_loss, home_service, is_sticky, mirror_interval
 from swarmd.model.spec import SECOND
 from swarmd.model.storage.homes import LeaseRenewal
 from swarmd.model.storage.saves import UndoState
@@ -38,6 +38,7 @@ from swarmd.store.store import Store
 from swarmd.store.view import Contact, View
 from swarmd.volumes._leases import find_next_lease_end
 from swarmd.volumes.departure import plan_departure, plan_evacuation
+from swarmd.volumes.drains import plan_drains
 from swarmd.volumes.failover import plan_failovers
 from swarmd.volumes.lost_saves import accept_lost_saves, accept_removals
 from swarmd.volumes.messages import Departure, ImageReport, LostSaves, Report, Round
@@ -89,6 +90,8 @@ class Operations:
         self._wakeup = Bell()
         #: when the schedules are checked next; 0 means at once
         self._due_at: Timestamp = 0
+        #: whether a change may have made a slot leave its home, or stay there
+        self._are_drains_due = False
 
     async def run(self) -> None:
         """Reconcile after each relevant change and when work is due, until cancelled."""
@@ -116,7 +119,9 @@ class Operations:
             or any(_concerns_copies(self._store.glance(), change) for change in touched or ())
         ):
             self._due_at = 0
-        if not self._due_at or self._is_undoing or self._store.glance().open_operations():
+        view = self._store.glance()
+        self._are_drains_due |= any(_concerns_drains(view, change) for change in touched or ())
+        if not self._due_at or self._are_drains_due or self._is_undoing or view.open_operations():
             self._wakeup.ring()
 
     async def _reconcile(self) -> None:
@@ -136,8 +141,12 @@ class Operations:
             self._due_at = (now // _MINUTE + 1) * _MINUTE
             await self._update_mirrors()
             await self._fail_over(now)
+            self._are_drains_due = True
             if lease_end := find_next_lease_end(self._store.view(), now):
                 self._due_at = min(self._due_at, lease_end)
+        if self._are_drains_due:
+            self._are_drains_due = False
+            await self._carry_out(plan_drains)
 
     async def _update_mirrors(self) -> None:
         async for labels in self._split_into_turns(self._store.glance().mirrors()):
@@ -301,6 +310,16 @@ class Operations:
 
         await self._commit(decide)
         return pack(departure)
+
+
+def _concerns_drains(view: View, change: Touched) -> bool:
+    """Return whether the change may decide if a slot must leave its home, or where it can go."""
+    if change.kind is Kind.NODE:
+        node = view.node(change.id)
+        moves = view.operations().values()
+        return bool(node and node.homes) or any(move.is_retried for move in moves)
+    service = view.service(change.id) if change.kind is Kind.SERVICE else None
+    return service is not None and is_sticky(view.bound_spec(service).labels)
 
 
 def _concerns_copies(view: View, change: Touched) -> bool:

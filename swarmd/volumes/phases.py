@@ -54,8 +54,16 @@ from swarmd.store.losses import end_loss, record_new_home
 from swarmd.store.node_data import switch_homes, unmark_old
 from swarmd.store.view import View
 from swarmd.volumes import scratch, trial
+from swarmd.volumes._drain_attempts import (
+    describe_moot_move,
+    is_drain_move,
+    is_reachable,
+    queue_again,
+    resumes_at,
+)
 from swarmd.volumes._leases import describe_lease_wait
 from swarmd.volumes._turns import (
+    TurnError,
     are_one_undo,
     check_undo,
     has_waited_too_long,
@@ -64,7 +72,6 @@ from swarmd.volumes._turns import (
     priority_key,
 )
 from swarmd.volumes.archive_requests import check_unmounted
-from swarmd.volumes.drains import continue_drain
 from swarmd.volumes.failover import record_lost_writes
 from swarmd.volumes.lookups import absence, homes_of, is_lost, name_of, sharers
 from swarmd.volumes.mirrors.plan import restart_mirror
@@ -103,25 +110,45 @@ def advance(view: View, now: Timestamp, leader: NodeID) -> list[Change]:
     """Take each open operation one step further, if it can go.  Requests come before schedules."""
     draft = Draft(view, now)
     for operation in sorted(view.open_operations().values(), key=priority_key):
-        try:
-            changes = list(_advance_operation(draft.after, operation, now, leader))
-        except WaitError as error:
-            changes = [PutOperation(record=replace(operation, problem=str(error)))]
-            if has_waited_too_long(operation, error, now):
-                changes = failed(draft.after, operation, str(error), now)
-        except _InterruptedError as error:
-            changes = retry_or_fail(draft.after, operation, str(error), now)
-        except SwarmError as error:
-            changes = failed(draft.after, operation, str(error), now)
-        except Exception as error:  # a bug must not block other operations or this slot
-            changes = fail_or_hold(draft.after, operation, f"on the leader: {log_bug(error)}", now)
-        draft.add(change for change in changes if change != PutOperation(record=operation))
-        draft.add(list(continue_drain(draft.after, operation.id, now)))
+        draft.add(advance_one(draft.after, operation, now, leader))
     return draft.changes()
 
 
+def advance_one(view: View, operation: Operation, now: Timestamp, leader: NodeID) -> list[Change]:
+    """Return the changes of an open operation's next step, or of its failure."""
+    try:
+        changes = list(_advance_operation(view, operation, now, leader))
+    except WaitError as error:
+        changes = [PutOperation(record=replace(operation, problem=str(error)))]
+        if has_waited_too_long(view, operation, error, now):
+            changes = failed(view, operation, str(error), now)
+    except _InterruptedError as error:
+        changes = retry_or_fail(view, operation, str(error), now)
+    except SwarmError as error:
+        changes = failed(view, operation, str(error), now)
+    except Exception as error:  # a bug must not block other operations or this slot
+        changes = fail_or_hold(view, operation, f"on the leader: {log_bug(error)}", now)
+    return [change for change in changes if change != PutOperation(record=operation)]
+
+
 def failed(view: View, operation: Operation, why: str, now: Timestamp) -> list[Change]:
-    """Return the changes that fail the operation, which releases its slot."""
+    """Return the changes that fail the operation, which releases its slot.
+
+    The move of a drain that has begun is queued again instead, since another node may do better.
+    """
+    if is_drain_move(view, operation) and operation.is_under_way:
+        failed_nodes = (*operation.failed_nodes, operation.node_id)
+        return [PutOperation(record=queue_again(operation, why, failed_nodes, now))]
+    return _end(view, operation, why, now)
+
+
+def cancelled(view: View, operation: Operation, why: str, now: Timestamp) -> list[Change]:
+    """Return the changes that end the operation at a user's request, so that nothing retries it."""
+    is_cancelled = is_drain_move(view, operation)
+    return _end(view, replace(operation, is_failover=False, is_cancelled=is_cancelled), why, now)
+
+
+def _end(view: View, operation: Operation, why: str, now: Timestamp) -> list[Change]:
     ended = replace(operation, phase=Phase.FAILED, ahead=(), since=now, problem=why)
     return [*_delete_scratch(view, operation), PutOperation(record=ended)]
 
@@ -137,9 +164,12 @@ def fail_or_hold(view: View, operation: Operation, why: str, now: Timestamp) -> 
 def retry_or_fail(view: View, operation: Operation, why: str, now: Timestamp) -> list[Change]:
     """Queue an interrupted operation again, or fail it.
 
-    Only scheduled operations, and the backups before a deployment (saves), are retried.  They are
-    not retried once they have stopped the slot, because each attempt would be another outage.
+    The move of a drain is always retried.  Scheduled operations, and the backups before a
+    deployment (saves), are retried unless they have stopped the slot, because each attempt would be
+    another outage.
     """
+    if is_drain_move(view, operation):
+        return [PutOperation(record=queue_again(operation, why, operation.failed_nodes, now))]
     cannot_retry = (
         operation.retries >= _MAX_RETRIES or level_of(view.cluster) < OPERATION_RETRIES_LEVEL
     )
@@ -173,6 +203,9 @@ def _advance_operation(
         and not operation.must_finish
     ):
         raise _InterruptedError("the swarm was restored or recovered meanwhile")
+    if is_drain_move(view, operation) and (changes := _call_off(view, operation, now)):
+        yield from changes
+        return
     if _is_moot(view, operation):
         yield from (*_delete_scratch(view, operation), Delete(kind=Kind.OPERATION, id=operation.id))
         return
@@ -190,6 +223,20 @@ def _advance_operation(
         yield from _enter_next_phase(view, judged, now)
     elif operation.is_reported or (not operation.awaits_node and _has_stopped(view, operation)):
         yield from _enter_next_phase(view, operation, now)
+
+
+def _call_off(view: View, move: Operation, now: Timestamp) -> list[Change]:
+    """End the move of a drain if it is no longer needed, or while its source is away.
+
+    Neither counts as giving up, so the slot gets a new move whenever it needs one.
+    """
+    if why := describe_moot_move(view, move):
+        return failed(view, replace(move, is_for_drain=False), why, now)
+    home = view.nodes()[move.source]
+    if is_reachable(home) or move.phase is Phase.SWITCHING:
+        return []
+    why = f"{name_of(home)} {absence(home)}"
+    return _end(view, replace(move, is_for_drain=bool(move.retries)), why, now)
 
 
 def _is_moot(view: View, operation: Operation) -> bool:
@@ -213,6 +260,8 @@ def _begin(view: View, operation: Operation, leader: NodeID, now: Timestamp) -> 
     if not operation.service:
         return replace(operation, node_id=leader, mode=Mode.DUMP, ahead=(Phase.ONLINE,))
     operation = _plan(view, operation, now)
+    if operation.node_id in operation.failed_nodes and now < resumes_at(operation):
+        raise TurnError(f"it tries again soon, after this failure: {operation.earlier_problem}")
     check_passwords_saved(view, operation)
     if operation.mode is Mode.STOPPED and not operation.is_unmounted:
         service, _ = find_slot(view, operation.subject)
@@ -502,6 +551,10 @@ def _find_stop_obstacle(view: View, operation: Operation, service: Service) -> s
     spec = view.scaled_spec(service)
     wanted_tasks = [task for task in view.tasks_of(service.id).values() if task.is_wanted]
     other_tasks = [task for task in wanted_tasks if task.slot != operation.slot]
+    is_updating = service.update_status is not None and service.update_status.state.is_under_way
+    is_another_starting = any(task.node_id and not task.is_ready for task in other_tasks)
+    if operation.is_for_drain and is_updating and is_another_starting:
+        return f"another task of {service.name} is starting, and the update waits for it"
     minimum = min_running(spec.labels, spec.replicas)
     if minimum is None:
         can_another_run = any(task.node_id or not task.status.err for task in other_tasks)

@@ -45,6 +45,7 @@ from swarmd.store.losses import describe_unreachable_mirror, find_mirror_copy, f
 from swarmd.store.shared_volumes import list_outsiders
 from swarmd.store.view import View
 from swarmd.volumes import archive_requests, scratch, trial
+from swarmd.volumes._drain_attempts import choose_target, is_drain_move
 from swarmd.volumes._leases import find_confirmed_fence
 from swarmd.volumes.lookups import absence, homes_of, is_lost, name_of, sharers
 from swarmd.volumes.repository import NO_REPOSITORY, SNAPSHOT_ID, last_good, location_of
@@ -156,7 +157,7 @@ def requested(view: View, request: Request, run: str, now: Timestamp) -> Operati
 
 def _check_no_conflict(view: View, operation: Operation) -> None:
     earlier = view.open_operations().get(operation.id)
-    if earlier and (earlier.is_under_way or earlier.is_requested):
+    if earlier and (earlier.is_under_way or (earlier.is_requested and not earlier.is_for_drain)):
         article = "an" if operation.has_archive else "a"
         raise ConflictError(f"{article} {operation.title} has not ended yet").with_steps(
             NextStep("wait until it has ended"),
@@ -455,6 +456,8 @@ def _choose_node(view: View, operation: Operation, service: Service, home: Node 
     if node is None and home and not is_move and home.status.state is not NodeState.DOWN:
         _check_present(home, subject)
         return home
+    if node is None and home and is_drain_move(view, operation):
+        return choose_target(view, operation, service, home)
     node = node or best_node(view, service, operation.slot, home)
     if node is None:
         raise WaitError(f"no other node can run {subject}: name one to see why").with_steps(
@@ -507,6 +510,8 @@ def volumes_for(view: View, operation: Operation, service: Service) -> tuple[Slo
             f"the volumes of {operation.subject} have other names on another node: remove .Node "
             "from their sources"
         )
+    if is_drain_move(view, operation) and (folders := sorted(set(left_behind(view, service)))):
+        raise PreconditionError(f"it would leave the host's folder {folders[0]} behind")
     if not volumes and (action is not Action.MOVE or any(left_behind(view, service))):
         raise PreconditionError(
             f"{operation.subject} has no named local volume: swarmd leaves other mounts alone"

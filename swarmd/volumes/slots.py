@@ -12,13 +12,13 @@ from itertools import product
 
 import msgspec
 
+from swarmd.dispatcher.control.data_moves import limits_placement
 from swarmd.dispatcher.control.slots import new_task
 from swarmd.dispatcher.control.spared import is_serving_unattended
 from swarmd.dispatcher.scheduler.filters import Needs, candidate, first_no, own_counts, pipeline
 from swarmd.dispatcher.scheduler.stateful import find_project_homes
 from swarmd.errors import InvalidArgumentError, NotFoundError, PreconditionError
 from swarmd.lib.advice import Advice, NextStep
-from swarmd.model.containers.container_options import options_of
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.node import Node, NodeState, PoolState
 from swarmd.model.scheduling.autoscale import scaled
@@ -28,7 +28,6 @@ from swarmd.model.settings import (
     RESTORE_COMMAND,
     home_label,
     home_service,
-    is_one_off,
     is_sticky,
     value,
 )
@@ -518,16 +517,8 @@ def list_placed_members(view: View, service: Service, slot: int) -> list[Service
     return [
         member
         for member in sharers(view, service, slot)
-        if member is service or _limits_placement(view.bound_spec(member))
+        if member is service or limits_placement(view.bound_spec(member))
     ]
-
-
-def _limits_placement(spec: ServiceSpec) -> bool:
-    """Return whether a sharer's placement rules matter for a new home.
-
-    A sidecar has no node while its partner is stopped, and a one-off never starts again.
-    """
-    return not (options_of(spec).shared or is_one_off(spec.labels))
 
 
 def _find_name_conflict(view: View, service: Service, slot: int, node: Node) -> str:

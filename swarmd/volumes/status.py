@@ -117,7 +117,7 @@ class ShownOperation(msgspec.Struct, frozen=True, kw_only=True, rename=docker_na
     stops_task: bool
     #: what a restore or a trial did not bring back
     warnings: tuple[str, ...] = ()
-    #: present only for a failed fail-over, which a cancellation keeps from being tried again
+    #: present only for a failure that is tried again unless it is cancelled
     is_retried: bool | msgspec.UnsetType = msgspec.UNSET
     is_for_drain: bool | msgspec.UnsetType = msgspec.UNSET
     #: present only if the hostname in `source` does not identify that node

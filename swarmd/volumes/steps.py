@@ -173,7 +173,9 @@ class Step:
                 request = Ask(run=move.run, volume=volume.name, is_final=is_final)
                 await self._transfers.receive(move, address, request, path, self._track_progress())
             if is_final or self._clock.monotonic() - started_at < _SHORT_COPY_S:
-                return
+                break
+        if paths and not is_final:  # the data may have grown during the copy
+            await self._local.check_room(paths[0], 0, is_for_drain=move.is_for_drain)
 
     async def _move_in_place(self) -> None:
         """Copy the volumes into the pool of their home, or out of it."""

@@ -100,6 +100,8 @@ class Transfers:
 
     async def _prepare_answer(self, move: Operation, request: Ask) -> tuple[Answer, str]:
         """Return the first frame, and the path of the volume to send, if any."""
+        if move.is_for_drain and not request.volume:
+            await self._local.create_unused(move)
         volumes = await self._local.own(
             move, may_run=None if request.is_final else move.task_prefixes
         )

@@ -25,6 +25,7 @@ from swarmd.api.extensions._left_data import find_left_data, is_with_its_volumes
 from swarmd.api.message import Response
 from swarmd.api.read import read_json
 from swarmd.api.writes.levels import check_level
+from swarmd.dispatcher.control.data_moves import moves_data
 from swarmd.dispatcher.scheduler.lost_data import (
     RESTORE_LOST,
     choose_restore_command,
@@ -45,11 +46,11 @@ from swarmd.lib.advice import Advice, NextStep, encode_advice
 from swarmd.model.deployment.project import is_compose
 from swarmd.model.features import (
     ARCHIVES_LEVEL,
-    DRAINS_LEVEL,
     OPERATIONS_LEVEL,
     STACK_PROTECTION_LEVEL,
 )
 from swarmd.model.ids import id_from
+from swarmd.model.node import Availability
 from swarmd.model.settings import home_label
 from swarmd.model.storage.loss import Loss
 from swarmd.model.storage.operation import Action, Operation, operation_id
@@ -58,7 +59,15 @@ from swarmd.model.storage.volume_record import VolumeRecord
 from swarmd.model.user import Rights
 from swarmd.ports import Timestamp
 from swarmd.store.data_location import is_lost, locate_data, whereabouts
-from swarmd.store.entry import Change, Kind, PutFailover, PutOperation, PutSlotVolumes, level_of
+from swarmd.store.entry import (
+    Change,
+    Kind,
+    PutFailover,
+    PutNode,
+    PutOperation,
+    PutSlotVolumes,
+    level_of,
+)
 from swarmd.store.losses import (
     Slot,
     accept_loss,
@@ -71,9 +80,9 @@ from swarmd.store.old_copies import list_home_members
 from swarmd.store.view import View
 from swarmd.store.volume_records import list_kept_mounts
 from swarmd.store.volume_requests import accept_copies
-from swarmd.volumes.lookups import absence
+from swarmd.volumes.lookups import absence, homes_of
 from swarmd.volumes.mirrors.plan import give_up_copy
-from swarmd.volumes.phases import failed
+from swarmd.volumes.phases import cancelled
 from swarmd.volumes.repository import location_of
 from swarmd.volumes.requests import Request, left_behind, planned, requested
 from swarmd.volumes.slots import (
@@ -304,13 +313,13 @@ async def create(call: Call) -> Response:
     check_constraints(call.view, request.slot, request.constraints, call.request.caller)
     if not (call.rights.is_root or covers(call.rights.grants, MANAGERS)):
         request = msgspec.structs.replace(request, constraints=(*request.constraints, ON_WORKERS))
-    # A move for a drain makes the leader move the slots of all stacks, so it needs full rights.
-    may_drain = call.rights.is_root and level_of(call.view.cluster) >= DRAINS_LEVEL
-    is_for_drain = may_drain and request.action is Action.MOVE and call.request.flag("drain")
+    drains = call.rights.is_root and request.action is Action.MOVE and call.request.flag("drain")
 
     def decide(view: View, now: Timestamp) -> Sequence[Change]:
         operation = _build_operation(view, request, run, now)
-        return [PutOperation(record=msgspec.structs.replace(operation, is_for_drain=is_for_drain))]
+        if drains and moves_data(view):
+            return _drain_source(view, operation)
+        return [PutOperation(record=operation)]
 
     if not call.request.flag("dry-run"):
         if request.after:
@@ -333,6 +342,15 @@ def _build_operation(view: View, request: Request, run: str, now: Timestamp) -> 
     if request.action in (Action.IMPORT, Action.EXPORT):
         check_level(view, ARCHIVES_LEVEL, "imports and exports of volumes")
     return requested(view, request, run, now)
+
+
+def _drain_source(view: View, move: Operation) -> list[Change]:
+    """Drain the slot's home, with this move as the first of the drain."""
+    replace = msgspec.structs.replace
+    home = homes_of(view, move.service, move.slot)[0]
+    drained = replace(home, spec=replace(home.spec, availability=Availability.DRAIN))
+    move = replace(move, is_for_drain=True, source=home.id)
+    return [PutNode(record=drained), PutOperation(record=move)]
 
 
 def _try_planning(view: View, operation: Operation) -> Operation:
@@ -387,7 +405,7 @@ async def cancel(call: Call) -> Response:
         why = f"{call.author.principal} cancelled it"
         if operation.has_ended and not operation.is_retried:
             return ()
-        return failed(view, msgspec.structs.replace(operation, is_failover=False), why, now)
+        return cancelled(view, operation, why, now)
 
     await call.write(decide)
     return respond.empty()

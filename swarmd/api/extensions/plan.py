@@ -31,6 +31,7 @@ from swarmd.ports import Timestamp
 from swarmd.store.entry import Change
 from swarmd.store.store import check_fits
 from swarmd.store.view import View
+from swarmd.volumes.drains import forecast_drains
 
 #: How many objects and fields are compared before the event loop gets a turn.
 _COMPARISONS_PER_TURN = 250
@@ -130,7 +131,7 @@ class Planning:
         body = read_json(call.request, _decode, _Body())
         now = await call.time()
         before = call.view
-        forecast = Forecast(before, now)
+        forecast = Forecast(before, now, forecast_drains)
         wants_forecast = not call.request.flag("answers")
         answers = []
         size = 0
@@ -230,7 +231,7 @@ async def forecast_of(
     Raises SwarmError if a quota or a guard of data would refuse the write.
     """
     check_refusals(view, changes, now)
-    forecast = Forecast(view, now)
+    forecast = Forecast(view, now, forecast_drains)
     forecast.change(*changes)
     for _ in forecast.decide():
         await asyncio.sleep(0)
@@ -260,7 +261,7 @@ async def _predict_outcome(
     predicted, is_exact = await _run_and_compare(before, forecast)
     if all(difference.action for difference in predicted):
         return predicted, is_exact
-    baseline, _ = await _run_and_compare(before, Forecast(before, now))
+    baseline, _ = await _run_and_compare(before, Forecast(before, now, forecast_drains))
     return beyond(predicted, baseline), is_exact
 
 

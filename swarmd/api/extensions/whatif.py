@@ -23,16 +23,19 @@ from swarmd.health.host_failure import HostFailure, count_voters, mark_down, pre
 from swarmd.lib.golang import duration_text
 from swarmd.model.ids import NodeID, id_from
 from swarmd.model.node import Availability, Node, NodeState, NodeStatus
-from swarmd.model.settings import autoscaled_hint, is_autoscaled
+from swarmd.model.settings import autoscaled_hint, is_autoscaled, is_sticky
 from swarmd.model.storage.data_labels import without_data_labels
 from swarmd.model.storage.homes import volumes_of
+from swarmd.model.storage.operation import Action, Operation
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, PutNode
 from swarmd.store.find import find_node, find_service
 from swarmd.store.losses import Slot, list_stranded_slots
 from swarmd.store.view import View
+from swarmd.volumes.drains import forecast_drains
 from swarmd.volumes.failover import list_failover_slots
 from swarmd.volumes.recovery import Method, forecast_recovery
+from swarmd.volumes.status import shown
 
 #: The replicas are limited, because the copy of the state has a record for each task.
 _MAX_REPLICAS = 100_000
@@ -57,7 +60,7 @@ class Forecasting:
         """Respond with where tasks would run if all the changes happened at once (docs/reference/api.md)."""
         now = await call.time()
         view = call.view
-        forecast = Forecast(view, now)
+        forecast = Forecast(view, now, forecast_drains)
         if call.request.method == "POST":
             await self._planning.apply_requests(call, forecast)
         for changes in _read_changes(forecast, call.request.query, now):
@@ -70,7 +73,9 @@ class Forecasting:
             await asyncio.sleep(0)
         after = forecast.view()
         moves = compared(view, after)
+        data_moves = _list_data_moves(view, after)
         warnings = [
+            *_warn_of_unmoved_data(data_moves),
             *_warn_of_lost_data(view, after, now),
             *_warn_of_left_volumes(view, moves),
             *_warn_of_lost_quorum(after),
@@ -78,6 +83,8 @@ class Forecasting:
         answer = {"Services": moves, "IsExact": is_exact, "Warnings": warnings}
         if left_data := list(_list_left_data(view, after)):
             answer["LeftData"] = left_data
+        if data_moves:
+            answer["DataMoves"] = [shown(after, move) for move in data_moves]
         if call.request.flag("any-down"):
             answer |= await _fail_each(forecast, call.request.query.get("after", ""), now)
         return respond.json(answer)
@@ -105,6 +112,19 @@ async def _finish(steps: Generator[None, None, HostFailure]) -> HostFailure:
         except StopIteration as ended:
             result: HostFailure = ended.value
             return result
+
+
+def _list_data_moves(view: View, after: View) -> list[Operation]:
+    """Return the moves that the leader would make or attempt, in the order of their ends."""
+    moves = (move for move in after.operations().values() if move.action is Action.MOVE)
+    changed = (move for move in moves if move.is_retried or move != view.operations().get(move.id))
+    return sorted(changed, key=lambda move: move.since)
+
+
+def _warn_of_unmoved_data(moves: Sequence[Operation]) -> Iterator[str]:
+    for move in moves:
+        if move.is_retried:
+            yield f"The data of {move.subject} could not move: {move.problem}."
 
 
 def _warn_of_lost_data(view: View, after: View, now: Timestamp) -> Iterator[str]:
@@ -153,8 +173,10 @@ def _warn_of_lost_quorum(view: View) -> Iterator[str]:
 
 def _warn_of_left_volumes(view: View, moves: Sequence[Move]) -> Iterator[str]:
     for name in (move.service for move in moves if move.moves):
-        mounted = volumes_of(view.spec(find_service(view, name)))
-        if paths := [volume.target for volume in mounted if volume.is_local]:
+        spec = view.bound_spec(find_service(view, name))
+        local = [volume for volume in volumes_of(spec) if volume.is_local]
+        is_bound = is_sticky(spec.labels)
+        if paths := [volume.target for volume in local if not (is_bound and volume.name)]:
             yield f"{name} would move without its data in {', '.join(paths)}."
 
 

@@ -27,9 +27,7 @@ from swarmd.client.nodes import fetch_node, update_node
 from swarmd.client.operations import OPERATIONS
 from swarmd.client.planned import PlannedClient
 from swarmd.errors import InvalidArgumentError, PreconditionError, SwarmError
-from swarmd.lib.advice import Advice
 from swarmd.lib.printable import one_line
-from swarmd.model.node_steps import advise_emptying
 from swarmd.model.settings import STANDBY, wanted_managers
 from swarmd.model.storage.data_labels import OLD_COPY
 
@@ -231,23 +229,22 @@ def update(
     )
     node = update_node(session.client, args[0], changed, prefers_living=not takes_away)
     if availability == "drain" and not isinstance(session.client, PlannedClient):
-        _warn_of_stranded_slots(session, node["ID"], args[0])
+        _report_on_data(session, node["ID"], args[0])
     click.echo(args[0])
 
 
-def _warn_of_stranded_slots(session: Session, node_id: str, name: str) -> None:
-    """Warn of the replicas that are pinned to the drained node by their data, and so will stop.
-
-    Docker and older daemons report no such replicas.
-    """
+def _report_on_data(session: Session, node_id: str, name: str) -> None:
+    """Say what becomes of the data on a node that was just drained.  Docker reports no such data."""
     homes = (session.client.find(OPERATIONS) or {}).get("Homes", ())
-    if slots := sorted(home["Slot"] for home in homes if home["NodeID"] == node_id):
-        cause = (
-            f"{name} has the data of {', '.join(slots)}. The services that use it stop, and wait "
-            "for this node"
-        )
-        step = advise_emptying(name, "run them elsewhere with their data")
-        click.echo(one_line(f"WARNING: {Advice(cause, (step,))}"), err=True)
+    if not any(home["NodeID"] == node_id for home in homes):
+        return
+    from swarmd.cli.commands.volume import drain  # noqa: PLC0415 - slow to import
+
+    moves, staying = drain.forecast_drain(session.client, node_id)
+    if moves:
+        note = f"The data of {', '.join(moves)} is moving off {name}: see `swarmd volume ps`."
+        click.echo(one_line(note), err=True)
+    drain.warn_of_staying(staying, name)
 
 
 @command("promote", "NODE [NODE...]", count=(1, None))

@@ -63,6 +63,10 @@ def whatif(session: Session, args: list[str], /, **flags: Any) -> None:
         click.echo(
             "\n".join(map(one_line, (*told(forecast["Services"]), *_describe_totals(forecast))))
         )
+        for move in forecast.get("DataMoves", ()):
+            if move["Phase"] == "done":
+                route = f"from {move['Source']} to {move['Node']}"
+                click.echo(one_line(f"The data of {move['Slot']} would move {route}."))
         for warning in forecast.get("Warnings", ()):
             click.echo(one_line(f"Warning: {warning}"))
     if flags["any_down"]:

@@ -3,7 +3,7 @@ import { useLoaded } from "./api.js";
 import { History } from "./history.js";
 import { Action } from "./plan.js";
 import { Problems } from "./problems.js";
-import { MoveOffer, Slots, useSlots } from "./slots.js";
+import { DrainNote, Slots, useSlots } from "./slots.js";
 import { Alert, Badge, bytes, count, Heading, html, Missing, ServiceLink, Table, TaskState } from "./ui.js";
 
 export function nodeState(node) {
@@ -75,12 +75,12 @@ export function Node({ swarm, may, id }) {
   if (!node) return html`<${Missing} kind="node" />`;
   const labels = Object.entries(node.labels).map((pair) => pair.join("="));
   const verbs = Object.entries({ active: "Activate", pause: "Pause", drain: "Drain" });
-  const offerMoves = (close) => html`<${MoveOffer} ...${{ swarm, may }} slots=${data.slots} onApplied=${close} />`;
+  const noteData = () => html`<${DrainNote} slots=${data.slots} />`;
   return html`<${Heading} title=${node.name} badge=${html`<${NodeState} node=${node} />`}
       facts=${[node.role, node.address, node.engine && `engine ${node.engine}`, ...labels]}>
       ${may("operate") && swarm.isWhole && verbs.map(([availability, verb]) => availability !== node.availability && html`
         <${Action} key=${verb} verb=${verb} target=${node} request=${{ action: "availability", availability }}
-          advice=${availability === "drain" ? offerMoves : null} />`)}
+          advice=${availability === "drain" ? noteData : null} />`)}
     <//>
     <${Problems} swarm=${swarm} may=${may} concerns=${(one) => one.target === id} />
     ${(node.state === "down" || node.unreachable) && html`<p class="muted">

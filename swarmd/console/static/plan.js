@@ -46,7 +46,7 @@ function Difference({ one }) {
 
 /** `build` makes the request from the form's values. Without a form the plan is loaded at once.
  * `effect` says what a change does that its plan may not show: a text, or a function that draws it from the plan, and whether that is being applied.
- * `advice` draws a better way, and gets the function that closes the dialog.
+ * `advice` draws what else to know before the change.
  * `consent` adds to the applying request, from the fields that `effect` has drawn.
  * `isBlocked` tells from the plan whether the user has yet to do something that `effect` asks for. */
 export function Change({ title, verb, endpoint, build, effect, describe, advice, consent, isBlocked, isDangerous, onClose, onApplied, children }) {
@@ -85,7 +85,7 @@ export function Change({ title, verb, endpoint, build, effect, describe, advice,
       ${plan.risks?.map((text) => html`<p class="alert warn">${withCode(text)}</p>`)}
       ${plan.editedFile && html`<p>This also changes the project's <b>${plan.editedFile}</b>. Copy that into its folder afterwards:
         ${" "}until then, <code>swarmd up</code> asks before it deploys.</p>`}
-      ${advice?.(onClose)}
+      ${advice?.()}
       ${typeof effect === "function" ? effect(plan, isBusy) : effect && html`<p>${effect}</p>`}
       ${describe?.(plan)}
       ${plan.differences.map((one) => html`<${Difference} one=${one} />`)}

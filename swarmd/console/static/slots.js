@@ -121,16 +121,12 @@ export function EarlierBackups({ swarm, may, protections }) {
   </section>`);
 }
 
-/** For the plan of a drain: a move for each slot that would wait for the node. */
-export function MoveOffer({ swarm, may, slots, onApplied }) {
-  const movable = slots.filter((slot) => isAtHome(slot) && may("deploy", slot.service));
+/** For the plan of a drain: what becomes of the node's data. */
+export function DrainNote({ slots }) {
   return slots.length > 0 && html`<section class="card">
-    <p>This node has the data of ${slots.map((slot) => slot.name).join(", ")}, which cannot run elsewhere without it. ${
-      !slots.every(isAtHome) ? "The node is down, so only a restore can bring it to another."
-      : movable.length < slots.length ? "Ask an administrator to move the data first."
-      : "Move the data first, and drain the node when that is done."}</p>
-    <div class="row">${movable.map((slot) => html`
-      <${MoveButton} key=${slot.name} ...${{ swarm, slot, onApplied }} kind="primary" label="Move ${slot.name}" />`)}</div>
+    <p>This node has the data of ${slots.map((slot) => slot.name).join(", ")}. ${slots.every(isAtHome)
+      ? "The drain copies it while the tasks run, and they follow after a short stop. A task whose data cannot move stops, and waits for this node."
+      : "The node is down, so only a restore can bring it to another."}</p>
   </section>`;
 }
 

@@ -7,6 +7,8 @@ one running, so two replicas on one node do not stop together.
 A task that fits on no other node is still stopped, as in Docker, unless the label forbids it.  Then
 the task stays, and its pending replacement shows the reason.
 
+A task with data stays until the move of that data stops it (`data_moves`).
+
 This pass also finishes the moves that `rebalance` starts.
 
 A *slot* is one replica, and its *wanted* tasks are those meant to run.  A *quiet* slot is in a
@@ -15,6 +17,7 @@ steady state with a single wanted task, from which `alone` builds its `Slot` (se
 
 import msgspec
 
+from swarmd.dispatcher.control.data_moves import awaits_move
 from swarmd.dispatcher.control.reasons import node_reason
 from swarmd.dispatcher.control.restart import (
     have_one_spec,
@@ -55,6 +58,7 @@ def drain(view: View, service: Service, now: Timestamp) -> Step:
         if is_leaving(view, service, (task,), task)
     ]
     slots += [slot for slot in service_roster.slots.values() if _is_moving(view, service, slot)]
+    slots = [slot for slot in slots if not awaits_move(view, service, slot.wanted[-1])]
     if not slots:
         return NOTHING
     spec = view.scaled_spec(service)

@@ -4,7 +4,8 @@ If an operator changes a label or a node loses resources, the task is stopped wi
 replaced elsewhere.  If a node is deleted or down for a day, its tasks become ORPHANED.
 
 Tasks on paused nodes are left alone.  So are the tasks of a service with new constraints, as long
-as their node meets the old ones: the update moves those, at its configured pace.
+as their node meets the old ones: the update moves those, at its configured pace.  A task
+with data stays until the move of that data stops it (`data_moves`).
 
 Source: swarmkit orchestrator/constraintenforcer; dispatcher.go moveTasksToOrphaned.  There the
 manager writes REJECTED over what the agent observed, and gives the task's address to another task
@@ -15,6 +16,7 @@ from collections.abc import Collection, Iterator
 
 import msgspec
 
+from swarmd.dispatcher.control.data_moves import awaits_move
 from swarmd.dispatcher.control.reasons import node_reason
 from swarmd.dispatcher.control.restart import replacement
 from swarmd.dispatcher.control.slots import key_of, roster
@@ -69,7 +71,8 @@ def enforce(view: View, service: Service, now: Timestamp) -> Step:
         if not _is_enforceable(task):
             continue
         meets_constraints = matches(placement.constraints, node)
-        if not (meets_constraints or _meets_original_constraints(view, task, node)):
+        may_stay = meets_constraints or _meets_original_constraints(view, task, node)
+        if not (may_stay or awaits_move(view, service, task)):
             cause = Cause.CONSTRAINT_UNMET
             err = "assigned node no longer meets constraints"
         elif _is_overcommitted(node, usage, reserved) or (

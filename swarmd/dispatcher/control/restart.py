@@ -21,6 +21,7 @@ from collections.abc import Iterator, Sequence
 import msgspec
 
 from swarmd.defaults import UPDATE_MONITOR
+from swarmd.dispatcher.control.data_moves import awaits_move
 from swarmd.dispatcher.control.reasons import node_reason
 from swarmd.dispatcher.control.slots import (
     PLACED,
@@ -88,7 +89,7 @@ def restart(view: View, service: Service, now: Timestamp) -> Step:
     for slot in sorted((*slots_on_lost_nodes, *service_roster.slots.values()), key=in_order):
         ended_tasks = []
         for task in slot.wanted:
-            if is_leaving(view, service, slot.wanted, task):
+            if is_leaving(view, service, slot.wanted, task) or awaits_move(view, service, task):
                 continue
             if task.is_terminal and task.not_before > now and not is_lost(view, task):
                 wake = earliest(wake, task.not_before)

@@ -26,6 +26,7 @@ from itertools import chain
 import msgspec
 
 from swarmd.dispatcher.control.canary import awaiting, start_canaries
+from swarmd.dispatcher.control.data_moves import awaits_move
 from swarmd.dispatcher.control.monitor import Monitor, find_pending_check, has_run
 from swarmd.dispatcher.control.outdated import Work, work_of
 from swarmd.dispatcher.control.prove import evidence
@@ -425,8 +426,7 @@ class _Update:
             if capacity + extra_capacity <= 0:
                 break
             stops_running_task = slot.is_running and not self._starts_first
-            # The old task stays while a dependency keeps its replacement from starting.
-            keeps_old_task = self._dependency_waits and slot.wanted and not self._starts_first
+            keeps_old_task = self._keeps_old_task(slot)
             if slot.key in busy_slots or keeps_old_task or (stops_running_task and stoppable <= 0):
                 continue
             if not batch.takes(self._start(slot, now, is_first=self._starts_first), self._reason):
@@ -434,6 +434,12 @@ class _Update:
             capacity -= 1
             stoppable -= 1 if stops_running_task else 0
         return batch.step(wake)
+
+    def _keeps_old_task(self, slot: Slot) -> bool:
+        """Return whether the slot's new task could not start yet, for a dependency or for its data."""
+        if self._dependency_waits and slot.wanted and not self._starts_first:
+            return True
+        return any(awaits_move(self._view, self._service, task) for task in slot.wanted)
 
     def _advance_slot(self, slot: Slot, now: Timestamp) -> tuple[list[Change] | None, Reason]:
         """Return the slot's changes that `parallelism` does not limit, and their reason.

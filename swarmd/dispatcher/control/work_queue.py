@@ -15,7 +15,7 @@ from swarmd.dispatcher.control.dependents import Dependents
 from swarmd.dispatcher.control.passes import DirtySet, Plan
 from swarmd.dispatcher.scheduler.filters import priority_of
 from swarmd.model.ids import ServiceID
-from swarmd.model.settings import MIN_RUNNING, REBALANCE, home_service
+from swarmd.model.settings import MIN_RUNNING, REBALANCE, home_label, home_service
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.task import TaskState
 from swarmd.ports import Timestamp
@@ -87,9 +87,10 @@ class WorkQueue:
                     self._on_volume_change(view, change)
                 case Kind.SECRET | Kind.CONFIG:
                     self._mark_payload_users(view, change)
-                case Kind.CONTAINER | Kind.OPERATION | Kind.LOSS | Kind.MIRROR:
-                    if _may_end_wait(view, change):
-                        self.release_waiting()
+                case Kind.OPERATION:
+                    self._on_operation_change(view, change)
+                case Kind.CONTAINER | Kind.LOSS | Kind.MIRROR:
+                    self._release_if_wait_ends(view, change)
                 case (
                     Kind.CLUSTER
                     | Kind.FAILOVER
@@ -169,6 +170,17 @@ class WorkQueue:
             for task in view.tasks_on(node_id).values():
                 if any(copy.stamp.id == change.id for copy in task.copies):
                     self._dirty[task.service_id] = None
+
+    def _release_if_wait_ends(self, view: View, change: Touched) -> None:
+        if _may_end_wait(view, change):
+            self.release_waiting()
+
+    def _on_operation_change(self, view: View, change: Touched) -> None:
+        """Release the tasks that wait, and examine those that have run on for a drain's move."""
+        self.release_waiting()
+        move = view.operations().get(change.id)
+        if move and move.is_for_drain and not move.is_under_way:
+            self._mark_homes(view, [home_label(move.service, move.slot)])
 
     def _mark_homes(self, view: View, labels: Iterable[str]) -> None:
         """Mark the services dirty whose slots have these home labels, even without a task."""
@@ -258,8 +270,8 @@ class WorkQueue:
 def _may_end_wait(view: View, change: Touched) -> bool:
     """Return whether the change may end a task's wait.
 
-    A task may wait for the addresses of a standalone container, for an operation on its data, or
-    for a user to choose between two copies of its data.
+    A task may wait for the addresses of a standalone container, or for a user to choose between
+    two copies of its data.
     """
     if change.kind is Kind.MIRROR and (mirror := view.mirrors().get(change.id)):
         return mirror.copy is None

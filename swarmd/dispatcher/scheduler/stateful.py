@@ -11,6 +11,7 @@ the services with the same `swarmd.shared-home` have one home.
 
 from collections.abc import Iterator, Sequence
 
+from swarmd.dispatcher.control.data_moves import find_drain_move, is_about_to_move
 from swarmd.dispatcher.control.restart import may_run
 from swarmd.dispatcher.scheduler.local_volumes import explain_volume_waits
 from swarmd.dispatcher.scheduler.lost_data import advise_if_lost, describe_loss, format_slots
@@ -292,6 +293,8 @@ def _describe_absent_home(view: View, task: Task, node: Node) -> str:
     )
     if is_lost(view, slot):
         return f"{waiting}. {_advise_on_lost_home(view, slot)}"
+    if (move := find_drain_move(view, *slot, node)) and not move.is_cancelled:
+        return f"{waiting}. Its data cannot move: {move.failure}"
     if node.spec.availability is Availability.DRAIN and node.status.engine_reachable:
         args = ("swarmd", "volume", "move", format_slots([slot]))
         return str(Advice(waiting, [NextStep("move it with its data", args)]))
@@ -306,6 +309,8 @@ def _explain_home_wait(view: View, service: Service, task: Task) -> str:
     slot = slot_of(view, task)
     if (loss := view.losses().get(home_label(*slot))) and loss.awaits_restore:
         return describe_loss(view, loss, None)
+    if any(is_about_to_move(view, service, task.slot, node) for node in nodes):
+        return f"waiting for the move of {format_slots([slot])}"
     if nodes and not any(node.is_ready for node in nodes):
         return _describe_absent_home(view, task, nodes[0])
     # After a restore, only the node knows whether its data is still the newest.

@@ -215,9 +215,14 @@ class Operation(Record, frozen=True, kw_only=True):
     new_stamps: tuple[Stamp, ...] = ()
     #: for a trial, whether it has the phase `STARTING`
     starts_services: bool = False
-    #: for a move, whether its source is drained once all slots have left; from
-    #: `features.DRAINS_LEVEL` on
+    #: for a move, whether the slot must leave its source, which is drained or fails the
+    #: constraints; it has this meaning from `features.LEVEL_0_7` on
     is_for_drain: bool = False
+    #: for such a move, the nodes on which it has failed, once for each attempt; from the same level on
+    failed_nodes: tuple[NodeID, ...] = ()
+    #: for such a move, whether a user has ended it, so that it is not tried again; from the same
+    #: level on
+    is_cancelled: bool = False
     #: for a prune, the part of the repository that it reads first, from 1; 0 before
     #: `features.REPOSITORY_CHECKS_LEVEL`
     check_part: int = 0
@@ -302,8 +307,9 @@ class Operation(Record, frozen=True, kw_only=True):
 
     @property
     def is_retried(self) -> bool:
-        """Whether it is a failed fail-over, which the leader queues again while the home is down."""
-        return self.is_failover and self.phase is Phase.FAILED
+        """Whether it has failed, and the leader queues it again: a fail-over, or a drain's move."""
+        is_needed = self.is_failover or (self.is_for_drain and not self.is_cancelled)
+        return is_needed and self.phase is Phase.FAILED
 
     @property
     def failure(self) -> str:

@@ -8,6 +8,9 @@ from swarmd.ports import DiskSpace, Reading
 class IdleMeters:
     """See `ports.Meters`."""
 
+    def __init__(self) -> None:
+        self.disk_space = DiskSpace(total_bytes=100 << 30)
+
     def host(self) -> Reading:
         """See `Meters`."""
         return Reading()
@@ -19,4 +22,4 @@ class IdleMeters:
     async def disk(self, path: str) -> DiskSpace:
         """See `Meters`."""
         del path
-        return DiskSpace(total_bytes=100 << 30)
+        return self.disk_space

@@ -349,7 +349,6 @@ class Planner:
         # The costs of a fail-over are named only if this plan adds it, and the service has none yet.
         if FAILOVER_MAX_LOSS in policy - labels.keys():
             yield f"{describe_failover_cost(title)}."
-            yield f"A drain of that host stops {title}, unless the data is moved first."
         is_stopped = backup_mode(self._view, unit.homes[0].owner) is Mode.STOPPED
         if self._needs_backup(unit) and MIRROR not in policy and is_stopped:
             yield f"Without a mirror, each backup stops {title} while it copies: daily, and before each new image."

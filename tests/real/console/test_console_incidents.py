@@ -18,6 +18,8 @@ from swarmd.model.storage.operation import Action, Phase
 from swarmd.model.task import VACATED
 from swarmd.store.entry import PutLoss, PutMirror, PutNode
 from swarmd.store.homes import homes_of
+from swarmd.volumes.phases import cancelled
+from swarmd.volumes.requests import queued
 from tests.browser import confirm, follow, press, sees
 from tests.unit.api.backed_up import backed_up, good, operation
 from tests.unit.api.fake_cluster import service, worker
@@ -87,17 +89,18 @@ def test_the_timeline_has_deleted_tasks_and_marks_no_planned_stop(
     expect(page.get_by_role("dialog")).to_contain_text("failed on host-n1: exit 3")
 
 
-def test_a_drain_says_what_will_be_down_and_offers_to_move_its_data(
-    swarm: Simulated, page: Page
-) -> None:
+def test_a_drain_says_that_it_takes_the_data_along(swarm: Simulated, page: Page) -> None:
     swarm.run(backed_up(swarm.api))
     swarm.run(swarm.cluster.commit(PutNode(record=worker("n2"))))
     follow(page, "host-n1")
     press(page, "Drain")
     dialog = page.get_by_role("dialog")
-    expect(dialog).to_contain_text("db will be down.")
-    expect(dialog.locator(".danger")).to_have_text("Drain")
-    press(page, "Move db.1")
+    expect(dialog).to_contain_text("This node has the data of db.1. The drain copies it")
+    expect(dialog).to_contain_text("db.1 stops on host-n1")
+    expect(dialog).not_to_contain_text(re.compile("will be down|stay on the old node"))
+    page.keyboard.press("Escape")
+    expect(dialog).to_have_count(0)
+    press(page, "Move")
     press(page, "Show plan")
     expect(dialog.last).to_contain_text(re.compile("from host-n1 to host-n2.*db.1 will stop while"))
     dialog.last.get_by_role("button", name="Move", exact=True).click()
@@ -183,7 +186,10 @@ def test_a_drained_home_is_activated_from_its_problem(swarm: Simulated, page: Pa
     swarm.run(backed_up(swarm.api))
     (home,) = homes_of(swarm.cluster.view(), home_label("db", 1))
     drained = replace(home, spec=replace(home.spec, availability=Availability.DRAIN))
-    swarm.run(swarm.cluster.commit(PutNode(record=drained), PutNode(record=worker("n7"))))
+    move = queued(swarm.cluster.view(), Action.MOVE, "db", 1, "run", home.status.since)
+    move = replace(move, source=home.id, is_for_drain=True)
+    (ended,) = cancelled(swarm.cluster.view(), move, "root cancelled it", home.status.since)
+    swarm.run(swarm.cluster.commit(PutNode(record=drained), PutNode(record=worker("n7")), ended))
     swarm.run(swarm.cluster.settle())
     incident = page.get_by_role("article").filter(has_text="which is drained")
     steps = incident.get_by_role("list", name="Next steps")

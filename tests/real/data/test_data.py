@@ -77,12 +77,17 @@ def test_a_restore_leaves_the_slot_with_its_newest_data(swarm: RealSwarm, tmp_pa
     (tmp_path / "passphrase").write_text("a long and secret passphrase")
     secret = ("--passphrase-file", str(tmp_path / "passphrase"))
     swarmd(swarm, "backup", "-o", str(tmp_path / "backup"), *secret)
+    # No node may take the data, or the drain would move it.
+    for place in (1, 3):
+        swarm.docker(1, "node", "update", "--availability=pause", swarm.host(place))
     swarm.docker(1, "node", "update", "--availability=drain", swarm.host(2))
     swarm.eventually("it has stopped", lambda: not swarm.containers("db"))
     copy = ("run", "--rm", "--network=none", "-v", "db-1:/data", "busybox", "sh", "-c")
     swarm.engine_docker(3, *copy, "echo start >/data/starts")
     swarm.docker(1, "node", "update", f"--label-add={HOME}=yes", swarm.host(3))
     swarm.docker(1, "node", "update", f"--label-rm={HOME}", swarm.host(2))
+    for place in (3, 1):
+        swarm.docker(1, "node", "update", "--availability=active", swarm.host(place))
     await_starts(swarm, 3, 2)
 
     swarm.daemons[1].end()

@@ -5,7 +5,6 @@ The tests are the steps of one story.  Each writes a row first, so that no earli
 
 import pytest
 
-from tests.advice import find_commands
 from tests.real.data.helpers.plain_stack import Database
 from tests.real.pools import await_copies, boot, cleaning_pools, run_on
 
@@ -67,16 +66,12 @@ def test_it_has_its_rows_after_a_reboot(database):
     await_status(database, "Nothing is wrong")
 
 
-def test_after_a_drain_it_waits_until_the_advice_is_followed(database):
+def test_a_drain_takes_its_rows_along(database):
     rows = add_row(database)
     swarm = database.swarm
     host = swarm.host(database.home)
     swarm.docker(1, "node", "update", "--availability=drain", host)
-    swarm.settled("app_db", 0)
-    status = await_status(database, f"its data is on {host}, which is drained")
-    _activate, move, *_ = find_commands(status)
-    run_on(swarm, 1, move)
-    assert database.runs_elsewhere()
+    swarm.eventually("it runs elsewhere", database.runs_elsewhere, _FAILOVER_S)
     assert database.count_rows()[1] == rows
     swarm.docker(1, "node", "update", "--availability=active", host)
     await_status(database, "Nothing is wrong")

@@ -118,17 +118,12 @@ def test_a_volume_that_lost_its_files_is_restored(site: Site, is_missing: bool) 
     site.user.ok(first, "swarmd volume backup db")
 
 
-def test_data_moves_after_a_plain_drain(site: Site) -> None:
+def test_data_moves_with_a_drain_and_before_a_reboot_under_older_managers(site: Site) -> None:
     first, second, _ = site.form(managers=1)
-    site.user.follow(first, site.user.run(first, "swarmd node update --availability drain h2").err)
+    site.user.ok(first, "swarmd node update --availability drain h2")
+    site.user.wait(10)
     site.check(first, managers=1)
     assert site.find_hosts() != [second]
-
-
-def test_data_moves_before_a_drain_and_a_reboot(site: Site) -> None:
-    first, _, _ = site.form(managers=1)
-    site.user.follow(first, site.user.run(first, "swarmd node drain h2").err)
-    site.check(first, managers=1)
 
     (home,) = site.find_hosts()
     node = API.get(f"/nodes/{home.name}")

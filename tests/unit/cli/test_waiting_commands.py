@@ -76,7 +76,7 @@ TABLES = {
         ("volume move pg h5", "/operations", "is on h5 now"),
         ("volume import --replace pg ./files", "/operations", "has the imported files"),
         ("volume export pg data.tar", "/operations", "Exported"),
-        ("node drain --move-data h5", "/operations", "is drained"),
+        ("node drain --move-data h5", "/update", "is drained"),
     ],
 }
 

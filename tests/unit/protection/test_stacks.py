@@ -118,28 +118,24 @@ def test_a_stack_is_protected_from_any_folder_and_keeps_that(stack: Blog) -> Non
     assert "a row" in blog.read("db", "data")
 
 
-def test_the_status_of_a_drained_home_names_the_move(stack: Blog) -> None:
+def test_a_drain_takes_a_protected_stack_along(stack: Blog) -> None:
     blog = stack
-    assert "A drain of that host stops db and web" in blog.run(f"{PROTECT} blog")
+    blog.run(f"{PROTECT} blog")
     home = blog.find_host("db")
     blog.run(f"swarmd node update --availability drain {home.name}")
     blog.user.wait(60)
-    activate, move, *_ = find_commands(blog.run("swarmd status", 1))
-    assert activate == f"swarmd node update --availability active {home.name}"
-    blog.run(move)
     host, rows = find_rows(blog, "blog_db", "blog_data")
     assert host is not home
     assert "a row" in rows
 
 
-def test_a_constraint_that_excludes_the_home_is_named_with_a_way_on(stack: Blog) -> None:
+def test_a_constraint_that_excludes_the_home_moves_all_that_share_it(stack: Blog) -> None:
     blog = stack
     blog.run(f"{PROTECT} blog")
     placement = {"constraints": [f"node.hostname != {blog.find_host('db').name}"]}
     warnings = deploy(blog, db=DB, web=WEB | {"deploy": {"placement": placement}})
-    assert "blog_web stops, because its constraints exclude" in warnings
-    (move,) = [command for command in find_commands(warnings) if " move " in command]
-    blog.run(move)
+    assert "It moves with that data" in warnings
+    blog.user.wait(30)
     assert "a row" in find_rows(blog, "blog_db", "blog_data")[1]
     assert "an upload" in find_rows(blog, "blog_web", "blog_files")[1]
 

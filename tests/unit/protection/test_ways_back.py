@@ -105,7 +105,7 @@ def test_the_home_of_up_outlasts_each_deployment_of_a_stack_file(
         deploy_file(blog, program)
     blog.run("swarmd node update --availability drain h2")
     blog.user.wait(60)
-    assert (blog.find_host("db"), blog.find_host("web")) == (None, None)
+    assert blog.find_host("db").name != "h2"
     assert [read_spec(blog, name) for name in ("db", "web")] == specs
     blog.run("swarmd node update --availability active h2")
     assert "a row" in blog.read("db", "data")
@@ -184,12 +184,13 @@ def test_a_new_service_stays_with_the_volume_of_up(project: Blog, steps: str) ->
     deploy_with_docker(blog, *names)
     blog.run("swarmd node update --availability drain h2")
     blog.user.wait(60)
-    assert [name for name in names if blog.find_host(name)] == []
+    (home,) = {blog.find_host(name).name for name in names}
+    assert home != "h2"
     blog.run("swarmd node update --availability active h2")
     assert all("a row" in blog.read(name, "data") for name in names)
-    blog.run(f"swarmd volume move blog_{names[0]} h3")
+    blog.run(f"swarmd volume move blog_{names[0]} h2")
     assert all("a row" in blog.read(name, "data") for name in names)
-    assert {blog.find_host(name).name for name in names} == {"h3"}
+    assert {blog.find_host(name).name for name in names} == {"h2"}
 
 
 def test_a_rename_does_not_bring_back_a_home_that_the_file_has_ended(project: Blog) -> None:

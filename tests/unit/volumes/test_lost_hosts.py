@@ -285,7 +285,11 @@ def test_a_slot_that_started_empty_returns_to_its_host(story: Story, is_removed:
 
 def test_the_way_back_to_a_drained_host_activates_it_first(story: Story) -> None:
     story.run(ANYWHERE)
+    story.home.engine.copy_s = 1e6
     story.run("swarmd node update --availability drain h3")
+    story.user.wait(5)
+    story.run("swarmd volume cancel db")
+    story.home.engine.copy_s = 0.5
     story.user.wait(20)
     newest = story.scene.writes(story.home)
     story.scene.checks.forget(1)

@@ -50,12 +50,12 @@ def test_a_request_that_cannot_work_is_refused_with_the_cause(request_: dict, er
     scene.play(story)
 
 
-def test_a_slot_moves_at_zero_replicas_and_from_a_drained_node() -> None:
+def test_a_slot_moves_at_zero_replicas_and_from_a_paused_node() -> None:
     scene = Scene()
 
     async def story() -> None:
         await scene.update({}, 0)
-        await scene.set_node(scene.home, Availability="drain")
+        await scene.set_node(scene.home, Availability="pause")
         assert (await scene.outcome("move", slot="data-1")).phase is Phase.DONE
         assert scene.hosts() == []
         await scene.update({}, 1)

@@ -15,6 +15,7 @@ import click
 from swarmd.cli.command import Session, command, repeated, switch
 from swarmd.cli.commands.hosts import remote, turns
 from swarmd.cli.commands.hosts.facts import Facts, package_for
+from swarmd.cli.commands.volume.drain import cancel_moves, follow_moves
 from swarmd.cli.commands.volume.operations import carry_out
 from swarmd.client import remembered, ssh
 from swarmd.client.http import Client, Json, filters, path
@@ -99,7 +100,8 @@ def upgrade(session: Session, args: list[str], /, **flags: Any) -> None:
 def reboot(session: Session, args: list[str], /, **flags: Any) -> None:
     """Drain nodes and reboot them by ssh, one after the other.
 
-    Mirrored slots move first.  It stops at the first trouble.  Run it again to go on.
+    Services with data move too.  With --allow-outage, only mirrored data moves, and the other
+    services wait for their host.  It stops at the first trouble.  Run it again to go on.
     """
     fleet = _Fleet(session, args, flags)
     notes = remembered.read("reboots")
@@ -254,6 +256,13 @@ class _Fleet:
         problems_by_service = turns.stranded(
             node, forecast, operations["Homes"], self._refer_to(node)
         )
+        for move in self._divide_moves(node, forecast, operations)[1]:
+            owner = move["Slot"].rpartition(".")[0]
+            if self._is_excused(owner):
+                problems_by_service |= {
+                    name: f"{name} would stop with {owner}, whose data it shares: add --ignore {name}"
+                    for name in (owner, *move["Sharers"])
+                }
         if are_mirrors_moved and problems_by_service:
             mirrored_services = {
                 slot.rpartition(".")[0] for slot in turns.find_mirrors(node, operations)
@@ -270,6 +279,14 @@ class _Fleet:
         return {
             name: text for name, text in problems_by_service.items() if name not in excused_services
         }
+
+    def _is_excused(self, service: str) -> bool:
+        return self.allows_outage or service in self._flags["ignore"]
+
+    def _divide_moves(
+        self, node: Json, forecast: Json, operations: Json
+    ) -> tuple[list[Json], list[Json]]:
+        return turns.divide_moves(node, forecast, operations["Homes"], self._is_excused)
 
     def list_left_data(self, node: Json) -> list[str]:
         """Return the slots that a drain of the node would start without their data."""
@@ -344,7 +361,13 @@ class _Fleet:
     def drain(self, node: Json) -> None:
         """Drain the node, and wait until its tasks have left.  The leader honours `--min-running`."""
         name = self._refer_to(node)
+        forecast = retry(lambda: self._client.get("/swarmd/whatif", {"drain": node["ID"]}))
+        operations = retry(lambda: self._client.get(OPERATIONS))
+        needed, needless = self._divide_moves(node, forecast, operations)
         self.set_availability(node, "drain")
+        if staying := {move["Slot"] for move in needless}:
+            self.wait(lambda: cancel_moves(self._client, node["ID"], staying))
+        follow_moves(self._client, node["ID"], {move["Slot"] for move in needed})
         still_running_text = (
             f"tasks still run on {turns.name_of(node)}, and `--min-running` may hold them: see "
             f"`swarmd node ps {name}`. It stays drained"

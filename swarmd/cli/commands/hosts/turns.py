@@ -5,7 +5,7 @@ on.  A slot is one replica, such as `db.1`.  A slot's home is the node with its 
 is a copy of that data on a second node.
 """
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 
 from swarmd.cli.commands.hosts.facts import Facts
 from swarmd.client.http import Json
@@ -148,13 +148,38 @@ def stranded(
             f"that is back in time: {_ACCEPT}, or first run "
             f"`swarmd service update --sticky {slot.rpartition('.')[0]}`"
         )
+    moves = {move["Slot"]: move for move in forecast.get("DataMoves", ())}
     for home in homes:
-        if home["NodeID"] == node["ID"] and home["IsWanted"]:
-            slot = home["Slot"]
-            cause = f"{slot} has its data on {name}, and would stop until that is back"
-            steps = (
-                NextStep("move it first", ("swarmd", "volume", "move", slot)),
-                NextStep(f"or {_ACCEPT}"),
-            )
-            problems_by_service[slot.rpartition(".")[0]] = str(Advice(cause, steps))
+        slot = home["Slot"]
+        move = moves.get(slot)
+        is_moved = move is not None and move["Phase"] == "done"
+        if home["NodeID"] != node["ID"] or not home["IsWanted"] or is_moved:
+            continue
+        cause = f"{slot} has its data on {name}, and would stop until that is back"
+        if move:
+            why = move["Text"].removeprefix("failed: ")
+            problem = f"{cause}, because {why}. Mend that, or {_ACCEPT}"
+        else:  # older managers move nothing by themselves
+            first = NextStep("move it first", ("swarmd", "volume", "move", slot))
+            problem = str(Advice(cause, (first, NextStep(f"or {_ACCEPT}"))))
+        problems_by_service[slot.rpartition(".")[0]] = problem
     return problems_by_service
+
+
+def divide_moves(
+    node: Json, forecast: Json, homes: Sequence[Json], is_excused: Callable[[str], bool]
+) -> tuple[list[Json], list[Json]]:
+    """Return the moves of a drain that a reboot needs, and those that it does without.
+
+    Data stays on the node if no task uses it, or if its service `is_excused` from running.
+    """
+    own_homes = {home["Slot"]: home for home in homes if home["NodeID"] == node["ID"]}
+    needed, needless = [], []
+    for move in forecast.get("DataMoves", ()):
+        if (home := own_homes.get(move["Slot"])) and move["Phase"] == "done":
+            is_used = home["IsWanted"] or len(move["Sharers"]) > 1
+            if is_used and not is_excused(move["Slot"].rpartition(".")[0]):
+                needed.append(move)
+            else:
+                needless.append(move)
+    return needed, needless

@@ -4,7 +4,8 @@ The commands only ask and report: the leader and the nodes carry out each operat
 backup or restore goes on if its command is interrupted.  Only `pool` changes this host directly.
 
 lists       ls, ps and backups
-operations  moves, backups and restores, and `node drain`
+operations  moves, backups and restores
+drain       `node drain`, which follows the moves of the node's data
 copy        import and export
 pool        the pool of this host
 protect     `swarmd protect`

@@ -1,4 +1,4 @@
-"""`swarmd volume move`, `backup`, `restore` and `cancel`, and `swarmd node drain`.
+"""`swarmd volume move`, `backup`, `restore` and `cancel`.
 
 The leader carries out each operation.  A command only queues it, and shows its progress.
 """
@@ -15,7 +15,7 @@ from swarmd.cli.format.progress import Line
 from swarmd.cli.format.tables import Json
 from swarmd.cli.wait import Display
 from swarmd.client.http import Client, filters, path
-from swarmd.client.nodes import refer_to_node, update_node
+from swarmd.client.nodes import refer_to_node
 from swarmd.client.operations import (
     OPERATIONS,
     chosen_backup,
@@ -23,7 +23,7 @@ from swarmd.client.operations import (
     followed,
     local_time,
 )
-from swarmd.client.polling import poll, retry
+from swarmd.client.polling import poll
 from swarmd.errors import ErrorCode, InvalidArgumentError, PreconditionError, SwarmError
 from swarmd.lib.advice import Advice, NextStep, chain_steps, format_step, name_administrator
 from swarmd.lib.printable import in_values, one_line
@@ -35,7 +35,6 @@ AT_HELP = 'The last backup up to this time ("yesterday", "6h", "2026-12-24 18:00
 _DRY_RUN = switch("--dry-run", text="Show what would happen, without doing it")
 #: The longest wait for a slot to run again.
 _START_TIMEOUT_S = 300.0
-_HAND_OVER_TIMEOUT_S = 60.0
 
 
 class _NoBackupError(PreconditionError):
@@ -350,116 +349,7 @@ def _concerns(operation: Json, reference: str) -> bool:
     return reference in (slot, slot.rpartition(".")[0]) or reference.partition(".")[0] in sharers
 
 
-@command("drain", "NODE", count=(1, 1))
-@switch("--move-data", text="First move each sticky slot away, with its volumes")
-@_DRY_RUN
-def drain(session: Session, args: list[str], *, move_data: bool, dry_run: bool) -> None:
-    """Move all tasks off a node, and give it no new ones.
-
-    With --move-data, the node is drained only after all its slots have moved, even if this command ends
-    before.  If it holds the floating
-    address, the command waits until it has handed that over.
-    """
-    client = session.client
-    drained_node = client.get(path("nodes", args[0]))
-    node_id = drained_node["ID"]
-    for warning in client.get("/swarmd/whatif", {"drain": node_id}).get("Warnings") or ():
-        click.echo(one_line(f"WARNING: {warning}"), err=True)
-    while slots := [
-        home["Slot"]
-        for home in retry(lambda: client.get(OPERATIONS))["Homes"]
-        if home["NodeID"] == node_id
-    ]:
-        if not move_data:
-            cause = f"{', '.join(sorted(slots))} will wait for this node"
-            move = NextStep(
-                "move the data away", ("swarmd", "node", "drain", "--move-data", args[0])
-            )
-            click.echo(one_line(f"WARNING: {Advice(cause, [move])}"), err=True)
-            break
-        try:
-            _move_slots(client, sorted(slots), dry_run=dry_run)
-        except KeyboardInterrupt:
-            click.echo(f"Node {args[0]} is not drained yet. To wait for that, run this again.")
-            raise
-        if dry_run:
-            break
-    if not dry_run:
-        retry(
-            lambda: update_node(
-                client, node_id, lambda node: node["Spec"] | {"Availability": "drain"}
-            )
-        )
-        _wait_for_hand_over(client, drained_node.get("Description", {}).get("Hostname", ""))
-    click.echo(f"Node {args[0]} {'would be' if dry_run else 'is'} drained.")
-
-
-def _move_slots(client: Client, slots: Sequence[str], *, dry_run: bool) -> None:
-    """Follow the moves of a drain that has begun, or else queue them."""
-    begun_moves = [
-        operation
-        for operation in retry(lambda: client.get(OPERATIONS))["Operations"]
-        if operation.get("IsForDrain") and operation["Phase"] not in ("done", "failed")
-        if operation["Slot"] in slots
-    ]
-    if begun_moves and not dry_run:
-        _follow(client, begun_moves)
-    else:
-        moves = _plan_moves(client, slots)
-        carry_out(client, moves, dry_run=dry_run, detach=False, is_for_drain=True)
-
-
-def _wait_for_hand_over(client: Client, name: str) -> None:
-    """Wait until the floating address and its connections have left a drained node, if they can."""
-    # No service has this name, so the nodes are asked only if there is a floating address.
-    no_routes = {"service": "-"}
-    advice = (
-        "The node gets no tasks, but may still hold the floating address: see `swarmd route ls`"
-    )
-    for floating in poll(
-        lambda: client.get("/swarmd/routes", no_routes).get("Floating", {}),
-        interval_s=1.0,
-        timeout_s=_HAND_OVER_TIMEOUT_S,
-        advice=advice,
-    ):
-        if name not in floating.get("Leaving", ()):
-            break
-    else:
-        raise PreconditionError(
-            f"the hand-over took over {_HAND_OVER_TIMEOUT_S:g} seconds. {advice}"
-        )
-    if name in floating.get("Holders", ()):
-        warning = (
-            f"WARNING: {name} keeps the floating address, because no other node has taken it: "
-            "see `swarmd node ls` and `swarmd status` before you stop its host"
-        )
-        click.echo(one_line(warning), err=True)
-
-
-def _plan_moves(client: Client, slots: Sequence[str]) -> list[Json]:
-    """Return move requests that name each slot's node, chosen as if the earlier slots had moved."""
-    moves: list[Json] = [{"Action": "move", "Slot": slot} for slot in slots]
-    targets: dict[str, str] = {}
-    if len(moves) > 1:
-        for request in moves:
-            plan = _post(
-                client, request | ({"After": targets} if targets else {}), {"dry-run": "1"}
-            )
-            if not plan.get("NodeID"):
-                break  # before 0.4, the leader chooses only when a move begins
-            request["Node"] = plan["NodeID"]
-            targets[request["Slot"]] = plan["NodeID"]
-    return moves
-
-
-def carry_out(
-    client: Client,
-    requests: Sequence[Json],
-    *,
-    dry_run: bool,
-    detach: bool,
-    is_for_drain: bool = False,
-) -> bool:
+def carry_out(client: Client, requests: Sequence[Json], *, dry_run: bool, detach: bool) -> bool:
     """Queue operations, all or none, and follow them.  Returns False if it does not wait for them.
 
     Raises SwarmError if one is refused or fails.
@@ -468,10 +358,10 @@ def carry_out(
     for warning in (warning for plan in plans for warning in plan["Warnings"]):
         click.echo(f"WARNING: {warning}", err=True)
     if dry_run:
-        click.echo("".join(f"{_describe_plan(plan['Operation'])}\n" for plan in plans), nl=False)
+        click.echo("".join(f"{describe_plan(plan['Operation'])}\n" for plan in plans), nl=False)
         return True
     begun = [
-        plan["Operation"] | _post(client, request, {"drain": "1"} if is_for_drain else {})
+        plan["Operation"] | _post(client, request, {})
         for plan, request in zip(plans, requests, strict=True)
     ]
     if detach:
@@ -500,7 +390,8 @@ def _post(client: Client, request: Json, query: dict[str, str]) -> Json:
     return answer
 
 
-def _describe_plan(operation: Json) -> str:
+def describe_plan(operation: Json) -> str:
+    """Say what an operation would do, for a dry run."""
     where = (
         f"from {operation['Source']} to"
         if operation["Source"] not in ("", operation["Node"])

@@ -40,7 +40,7 @@ def listing(*homes: dict, **state: str) -> Answer:
     return Answer({"Homes": homes, "Operations": [MOVE | state]})
 
 
-def test_a_node_is_drained_after_its_slots_have_moved(cli: Cli) -> None:
+def test_under_older_managers_a_node_is_drained_after_its_slots_have_moved(cli: Cli) -> None:
     cli.answers({**NODE, LIST: [listing(HOME), listing(Phase="done", Text="done")]})
     ran = cli("node", "drain", "--move-data", "host1")
     assert (ran.code, ran.err) == (0, "WARNING: cache would move without its data in /c.\n")
@@ -49,7 +49,7 @@ def test_a_node_is_drained_after_its_slots_have_moved(cli: Cli) -> None:
 
 
 def test_a_drain_fails_if_the_hand_over_does_not_end(cli: Cli, monkeypatch) -> None:
-    monkeypatch.setattr("swarmd.cli.commands.volume.operations._HAND_OVER_TIMEOUT_S", 0)
+    monkeypatch.setattr("swarmd.cli.commands.volume.drain._HAND_OVER_TIMEOUT_S", 0)
     floating = {
         "GET /nodes/host1": {"ID": "n1", "Description": {"Hostname": "host1"}},
         "GET /swarmd/routes": {"Floating": {"Leaving": ["host1"]}},

@@ -3,6 +3,7 @@
 import random
 
 import pytest
+from msgspec.structs import replace
 
 from swarmd.errors import InvalidArgumentError
 from swarmd.model.features import STATEFUL_LEVEL
@@ -16,10 +17,11 @@ from swarmd.model.spec import (
     UpdateConfig,
     UpdateOrder,
 )
+from swarmd.model.storage.operation import Action, Operation, Phase
 from swarmd.model.task import TaskState
 from swarmd.model.validation.needed_level import feature_level_needed
 from swarmd.model.validation.validate import check_service, normalised
-from swarmd.store.entry import Delete, Kind
+from swarmd.store.entry import Delete, Kind, PutOperation
 from tests.unit.dispatcher.cluster import constraints, spec
 from tests.unit.dispatcher.scheduler.helpers.relations import Checked
 from tests.unit.dispatcher.scheduler.helpers.stateful import places, started, sticky
@@ -30,6 +32,15 @@ START_FIRST = UpdateConfig(
     failure_action=FailureAction.PAUSE,
     order=UpdateOrder.START_FIRST,
 )
+
+
+def fail_move(cluster: Checked, slot: int, home: str) -> None:
+    """The slot runs on until the move of its data has failed."""
+    assert places(cluster)[slot] == home
+    move = Operation(
+        action=Action.MOVE, service="web", slot=slot, run="r", queued_at=1, since=1, source=home
+    )
+    cluster.commit(PutOperation(record=replace(move, phase=Phase.FAILED, is_for_drain=True)))
 
 
 def test_a_slot_waits_for_its_node_and_then_for_its_old_task() -> None:
@@ -64,6 +75,7 @@ def test_a_slot_moves_after_the_given_time_and_stays_there() -> None:
 def test_the_operator_moves_a_slot_by_a_label_or_by_removing_its_node() -> None:
     cluster, homes = started(sticky())
     cluster.change_node(homes[2], availability=Availability.DRAIN)
+    fail_move(cluster, 2, homes[2])
     assert 2 not in places(cluster)
     cluster.add_node("new")
     cluster.change_node("new", labels={home_label("web", 2): "yes"})
@@ -75,6 +87,7 @@ def test_the_operator_moves_a_slot_by_a_label_or_by_removing_its_node() -> None:
 def test_a_constraint_does_not_separate_a_slot_from_its_data() -> None:
     cluster, homes = started(spec(1))
     cluster.deploy(sticky(1, placement=constraints(f"node.id!={homes[1]}")))
+    fail_move(cluster, 1, homes[1])
     assert not places(cluster)
     text = cluster.explained()
     (change,) = text.partition("cheapest first:\n")[2].splitlines()
