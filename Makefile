@@ -8,7 +8,7 @@ BIN = $(VENV)/bin
 PACKAGE_PYTHON ?= /usr/bin/python3
 PACKAGE_VENV ?= .venv-package
 # The latest release.
-RELEASED = a5a71a0e
+RELEASED = 6bb5cd7c
 
 .PHONY: demo demo-down package package-arm64 release releasable docs
 .PHONY: check quick-tests test test-all test-tools second-python booted lint lint-workflows report seeds setup system clean

@@ -17,7 +17,7 @@ from tools.tiers import ROOT, SHARDS, Tier
 
 _LARGEST = 5
 #: CI first installs its tools on one processor, and runs lint and the quick tier on the other.
-_CI_SETUP_S = 720
+_CI_SETUP_S = 780
 
 
 def main() -> None:

@@ -4,9 +4,12 @@
     packaging.tar.xz  what else its .deb is built from, since 0.4.0
     state.tar.xz    the state directories of a manager and a worker, killed while services ran
     said.json       what that manager's API said of the swarm at the end
-    stack/          the last two for a second swarm (`record_stack`), if the version has secrets
+    messages.json.xz  what the daemons received from each other (`message_tap`), since 0.6.0
+    stack/          the last three for a second swarm (`record_stack`), if the version has secrets
     data/           the same for a third swarm (`record_data`), if the version has mirrors
     projects/       the same for a fourth swarm (`record_projects`), since 0.5.0
+    plain/          the same for a fifth swarm (`record_plain`), since 0.6.0
+    swarm_mode/     state and answers of a sixth swarm (`record_swarm_mode`), since 0.6.0
 
 Three hosts with real engines run the commit's own code.  The swarm has two managers and a worker,
 labels, networks, services of both modes with several versions of their specs, one without replicas,
@@ -14,7 +17,7 @@ tasks that ended, published ports, a snapshot and a journal that goes on behind 
 level 7 on also have a paused update, completed jobs, and what that level added (`record_services`).
 Its keys, certificates and tokens were made for this and are of no use anywhere else.
 
-Needs root and `.engine`, as the tests beside it do; `git` knows the commit.
+Needs root and `make test-tools`, as the tests beside it do; `git` knows the commit.
 """
 
 import io
@@ -29,22 +32,27 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
-from swarmd.model.features import MIRROR_LEVEL, PAYLOADS_LEVEL, PROTECTION_LEVEL
-from tests.real import record_data, record_projects
+from swarmd.cli.commands.swarm_mode._record import FOLDER as TAKE_OVER_FOLDER
+from swarmd.model.features import MIRROR_LEVEL, PAYLOADS_LEVEL, PROTECTION_LEVEL, SLOT_VOLUMES_LEVEL
+from tests.real import message_tap, record_data, record_plain, record_projects, record_swarm_mode
 from tests.real.record_services import use_services
 from tests.real.record_stack import level_of, use_stack
 from tests.real.swarm import RealSwarm
 from tests.real.versions import (
     FIXTURES,
+    MESSAGES,
     SAID,
     SOURCE,
     STATE,
     WITH_DATA,
+    WITH_PLAIN,
     WITH_PROJECTS,
     WITH_STACK,
+    WITH_SWARM_MODE,
     unpacked,
 )
 from tools.lab.lab import EngineOptions, Lab
+from tools.lab.swarmd import PACKAGE_VENV
 
 #: The Makefile builds the release's package from both, without git's history.
 _ARCHIVES = {SOURCE: ("swarmd",), "packaging.tar.xz": ("LICENSE", "packaging", "tools/package")}
@@ -67,28 +75,76 @@ def main() -> None:
             source = subprocess.run(command, capture_output=True, check=True).stdout
             with tarfile.open(folder / name, "w:xz", preset=9) as packed:
                 _copy(source, packed)
+    # Or each command, and each start of a daemon, compiles the same files again.
+    os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
     with tempfile.TemporaryDirectory() as scratch:
-        code = unpacked(folder / SOURCE, Path(scratch, "code"))
-        if not (folder / SAID).exists():
-            with _hosts(code, 3) as swarm:
-                swarm.form(managers=2)
-                use_services(swarm, level_of(code))
-                _save(swarm, _TARGETS, folder)
-        if level_of(code) >= PAYLOADS_LEVEL and not (folder / WITH_STACK / SAID).exists():
-            with _hosts(code, 1) as swarm:
-                _save(swarm, use_stack(swarm, code), folder / WITH_STACK)
-        if level_of(code) >= MIRROR_LEVEL and not (folder / WITH_DATA / SAID).exists():
-            with _hosts(code, 3) as swarm, record_data.use_data(swarm, Path(scratch)):
-                _save(swarm, record_data.TARGETS, folder / WITH_DATA)
-        if level_of(code) >= PROTECTION_LEVEL and not (folder / WITH_PROJECTS / SAID).exists():
-            with _hosts(code, 3) as swarm:
-                record_projects.use_projects(swarm, Path(scratch, "projects"), _ENGINE)
-                _save(swarm, record_projects.TARGETS, folder / WITH_PROJECTS, {"manager": 1})
+        _record_swarms(folder, Path(scratch))
+
+
+def _record_swarms(folder: Path, scratch: Path) -> None:
+    code = unpacked(folder / SOURCE, scratch / "code")
+    if _has_messages(code):
+        message_tap.install(code)
+
+    def lacks(part: str, level: int) -> bool:
+        return level_of(code) >= level and not (folder / part / SAID).exists()
+
+    if lacks("", 1):
+        with _hosts(code, 3) as swarm:
+            swarm.form(managers=2)
+            use_services(swarm, level_of(code))
+            _save(swarm, _TARGETS, folder)
+    if lacks(WITH_STACK, PAYLOADS_LEVEL):
+        with _hosts(code, 1) as swarm:
+            _save(swarm, use_stack(swarm, code), folder / WITH_STACK)
+    if lacks(WITH_DATA, MIRROR_LEVEL):
+        with _hosts(code, 3) as swarm, record_data.use_data(swarm, scratch):
+            _save(swarm, record_data.TARGETS, folder / WITH_DATA)
+    if lacks(WITH_PROJECTS, PROTECTION_LEVEL):
+        with _hosts(code, 3) as swarm:
+            record_projects.use_projects(swarm, scratch / "projects", _ENGINE)
+            _save(swarm, record_projects.TARGETS, folder / WITH_PROJECTS, {"manager": 1})
+    if lacks(WITH_PLAIN, SLOT_VOLUMES_LEVEL):
+        with _hosts(code, 3) as swarm:
+            record_plain.use_plain(swarm, scratch / "plain", _ENGINE)
+            _save(swarm, record_plain.TARGETS, folder / WITH_PLAIN, {"manager": 1})
+    if lacks(WITH_SWARM_MODE, SLOT_VOLUMES_LEVEL):
+        package = _build_package(folder, scratch / "package")
+        _record_swarm_mode(package, scratch / "debian", folder / WITH_SWARM_MODE)
+
+
+def _has_messages(code: Path) -> bool:
+    """Whether the version is 0.6.0 or later, whose modules the tap knows."""
+    return level_of(code) >= SLOT_VOLUMES_LEVEL
+
+
+def _build_package(folder: Path, source: Path) -> Path:
+    """Return the .deb of the version that is recorded in `folder`."""
+    for name in _ARCHIVES:
+        unpacked(folder / name, source)
+    environment = os.environ | {"PYTHONPATH": str(source)}
+    subprocess.run(["tools/package", PACKAGE_VENV, "dist"], cwd=source, env=environment, check=True)
+    (package,) = source.glob("dist/*.deb")
+    return package
+
+
+def _record_swarm_mode(package: Path, site: Path, folder: Path) -> None:
+    with record_swarm_mode.use_swarm_mode(site, package) as (manager, worker):
+        said = {path: record_swarm_mode.get(manager, path) for path in record_swarm_mode.TARGETS}
+        for host in (manager, worker):
+            record_swarm_mode.halt(host)
+        states = {
+            "manager": manager.root / "var/lib/swarmd",
+            "worker": worker.root / "var/lib/swarmd",
+            "take-over": manager.root / TAKE_OVER_FOLDER.lstrip("/"),
+        }
+        _write(said, states, folder)
 
 
 @contextmanager
 def _hosts(code: Path, count: int) -> Iterator[RealSwarm]:
     lab = Lab(os.environ.get("SWARMD_TEST_LAB", "record"))
+    message_tap.forget(code)
     try:
         lab.create(count, engine=EngineOptions(program=str(_ENGINE / "dockerd")))
         swarm = RealSwarm(lab, _ENGINE / "docker", code.parent, nodes=count)
@@ -102,15 +158,26 @@ def _hosts(code: Path, count: int) -> Iterator[RealSwarm]:
 def _save(
     swarm: RealSwarm, targets: Sequence[str], folder: Path, kept: Mapping[str, int] = _KEPT
 ) -> None:
-    """Ask the manager, kill all daemons, and write the answers and the state directories."""
+    """Ask the manager, kill all daemons, and write the answers, the states and the messages."""
     said = {target: swarm.daemons[1].get(f"/{target}") for target in targets}
     for daemon in swarm.daemons.values():
         daemon.end(signal.SIGKILL)
+    states = {
+        name: swarm.lab.host_folder(swarm.host(number)) / "swarmd"
+        for name, number in kept.items()
+        if number in swarm.numbers
+    }
+    _write(said, states, folder)
+    code = swarm.daemons[1].source
+    if _has_messages(code):
+        message_tap.save(code, folder / MESSAGES)
+
+
+def _write(said: Mapping[str, object], states: Mapping[str, Path], folder: Path) -> None:
     folder.mkdir(exist_ok=True)
     with tarfile.open(folder / STATE, "w:xz", preset=9) as packed:
-        for name, number in kept.items():
-            if number in swarm.numbers:
-                packed.add(swarm.lab.host_folder(swarm.host(number)) / "swarmd", name)
+        for name, state in states.items():
+            packed.add(state, name)
     (folder / SAID).write_text(json.dumps(said, indent=1, sort_keys=True) + "\n")
 
 

@@ -8,6 +8,7 @@
 """
 
 import json
+from collections.abc import Mapping
 from pathlib import Path
 
 from tests.real.data.helpers.from_compose import Operator
@@ -69,7 +70,7 @@ def use_projects(swarm: RealSwarm, folder: Path, engine_bin: Path) -> Projects:
     folder.mkdir()
     swarm.form(managers=3)
     user = Projects(swarm, folder, engine_bin)
-    _create_images(swarm, folder)
+    create_images(swarm, folder, {name_image(number): f"ENV RELEASE={number}" for number in (1, 2)})
     _protect(user)
     _take_over(user, "notes")
     take_snapshot(swarm)
@@ -82,15 +83,14 @@ def use_projects(swarm: RealSwarm, folder: Path, engine_bin: Path) -> Projects:
     return user
 
 
-def _create_images(swarm: RealSwarm, folder: Path) -> None:
+def create_images(swarm: RealSwarm, folder: Path, changes: Mapping[str, str]) -> None:
+    """Give all hosts these images, each of which is busybox with one line of a Dockerfile."""
     plain = swarm.engine_docker(1, "create", "busybox").strip()
-    for release in (1, 2):
-        swarm.engine_docker(
-            1, "commit", f"--change=ENV RELEASE={release}", plain, name_image(release)
-        )
+    for name, change in changes.items():
+        swarm.engine_docker(1, "commit", f"--change={change}", plain, name)
     swarm.engine_docker(1, "rm", plain)
     archive = folder / "images.tar"
-    swarm.engine_docker(1, "save", f"--output={archive}", name_image(1), name_image(2))
+    swarm.engine_docker(1, "save", f"--output={archive}", *changes)
     for number in swarm.numbers[1:]:
         swarm.engine_docker(number, "load", f"--input={archive}")
 

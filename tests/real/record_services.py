@@ -1,7 +1,10 @@
 """The services and networks of a version's first recording: something of every kind."""
 
+import subprocess
+import sys
+
 from swarmd.model import features
-from tests.real.swarm import SLEEP, RealSwarm
+from tests.real.swarm import COMMAND_S, SLEEP, RealSwarm
 
 _CREATE = ("service", "create", "--detach", "--name")
 _UPDATE = ("service", "update", "--detach")
@@ -27,6 +30,8 @@ def use_services(swarm: RealSwarm, level: int) -> None:
         _complete(swarm, "done")
     if level >= features.SEGMENTS_LEVEL:
         _use_level_7(swarm)
+    if level >= features.SLOT_VOLUMES_LEVEL:
+        _change_leaders(swarm)
     _take_snapshot(swarm)
     docker(1, *_CREATE, "back", "--network", "back", *SLEEP)
     swarm.settled("back", 1)
@@ -34,6 +39,14 @@ def use_services(swarm: RealSwarm, level: int) -> None:
     _pause(swarm)
     for name, count in (("web", 2), ("each", 3), ("back", 1), ("once", 0), ("paused", 1)):
         swarm.settled(name, count)
+
+
+def _change_leaders(swarm: RealSwarm) -> None:
+    """For the messages of an election, and of nodes that resume their sessions."""
+    for number in (2, 1):
+        argv = ("-H", swarm.daemons[1].url, "swarm", "transfer-leadership", swarm.host(number))
+        subprocess.run([sys.executable, "-m", "swarmd", *argv], timeout=COMMAND_S, check=True)
+        swarm.eventually("all are ready", lambda: set(swarm.node_states(1).values()) == {"Ready"})
 
 
 def _take_snapshot(swarm: RealSwarm) -> None:

@@ -15,27 +15,35 @@ LEVEL_7 = FIXTURES / "2a29bf8"
 LEVEL_8 = FIXTURES / "ca2234b0"
 #: Version 0.4.0.
 LEVEL_9 = FIXTURES / "2dc6703a"
-#: The latest release, 0.5.0, of feature level 10.
-LATEST = FIXTURES / "a5a71a0e"
+#: Version 0.5.0.
+LEVEL_10 = FIXTURES / "a5a71a0e"
+#: The latest release, 0.6.0, of feature level 11.
+LATEST = FIXTURES / "6bb5cd7c"
 #: Every recorded version: one for each feature level that was released.
 RECORDED = sorted(folder for folder in FIXTURES.iterdir() if folder.is_dir())
 #: The package `swarmd`; the state directories of the hosts `manager` and `worker`; what the API said.
 SOURCE = "swarmd.tar.xz"
 STATE = "state.tar.xz"
 SAID = "said.json"
+#: What the daemons have received from each other (`tests.real.message_tap`).
+MESSAGES = "messages.json.xz"
 #: The subfolder with the recording of `tests.real.record_stack`.
 WITH_STACK = "stack"
 #: The subfolder with the recording of `tests.real.record_data`.
 WITH_DATA = "data"
 #: The subfolder with the recording of `tests.real.record_projects`.
 WITH_PROJECTS = "projects"
+#: The subfolder with the recording of `tests.real.record_plain`.
+WITH_PLAIN = "plain"
+#: The subfolder with the recording of `tests.real.record_swarm_mode`.
+WITH_SWARM_MODE = "swarm_mode"
 
 
 def upgraded_from() -> list[Path]:
     """The versions that $SWARMD_TEST_FROM names: a recorded commit, or `all`; or else one of each release."""
     name = os.environ.get("SWARMD_TEST_FROM")
     if name is None:
-        return [FIRST, LEVEL_7, LEVEL_8, LEVEL_9, LATEST]
+        return [FIRST, LEVEL_7, LEVEL_8, LEVEL_9, LEVEL_10, LATEST]
     chosen = [folder for folder in RECORDED if name in (folder.name, "all")]
     if not chosen:
         names = ", ".join(folder.name for folder in RECORDED)

@@ -16,11 +16,13 @@ from swarmd import __version__
 from tests.real import steady
 from tests.real.record_stack import level_of
 from tests.real.swarm import SLEEP, WEB, DockerError, RealSwarm
+from tests.real.upgrading import list_versions
 from tests.real.versions import (
     FIRST,
     LATEST,
     LEVEL_8,
     LEVEL_9,
+    LEVEL_10,
     PREVIOUS,
     SOURCE,
     unpacked,
@@ -99,7 +101,9 @@ def test_hosts_are_upgraded_one_after_another_and_no_container_notices(
             assert {task.place for task in running} == {1, 2, 3}
         assert swarm.settled("kept", 6) == before
         assert swarm.containers("kept") == started
-    swarm.eventually("all nodes show the new version", lambda: _versions(swarm) == {__version__})
+    swarm.eventually(
+        "all nodes show the new version", lambda: list_versions(swarm) == {__version__}
+    )
 
 
 @pytest.mark.parametrize("swarm", VERSIONS, indirect=True)
@@ -121,7 +125,7 @@ def test_no_request_is_lost_in_an_upgrade_with_a_step_back(swarm: RealSwarm) -> 
 
 @pytest.mark.parametrize(
     "swarm",
-    [LEVEL_8, LEVEL_9, pytest.param(LATEST, marks=pytest.mark.upgrade)],
+    [LEVEL_8, LEVEL_9, LEVEL_10, pytest.param(LATEST, marks=pytest.mark.upgrade)],
     indirect=True,
     ids=lambda folder: folder.name,
 )
@@ -146,14 +150,14 @@ def test_data_moves_between_versions_and_a_backup_of_the_release_is_restored(
     run_in_task("echo moved > /data/row")
 
     _upgrade(swarm, 3)
-    swarm.eventually("it is back", lambda: __version__ in _versions(swarm))
+    swarm.eventually("it is back", lambda: __version__ in list_versions(swarm))
     for number in (3, 2):
         _swarmd(swarm, 1, "volume", "move", "db.1", swarm.host(number))
         assert run_in_task("cat /data/row") == "moved\n"
     for number in (2, 1):
         _upgrade(swarm, number)
     swarm.awaited("a leader answers", partial(swarm.leader, 1))
-    swarm.eventually("all are back", lambda: _versions(swarm) == {__version__})
+    swarm.eventually("all are back", lambda: list_versions(swarm) == {__version__})
     _swarmd(swarm, 1, "volume", "restore", "db.1")
     assert run_in_task("cat /data/row") == "saved\n"
 
@@ -315,11 +319,6 @@ def _step_back() -> str:
     """The commands that the manual asks for."""
     manual = (Path(__file__).parents[3] / "docs/reference/upgrading.md").read_text()
     return manual.partition("**To 0.4.0 or earlier**")[2].split("\n\n")[1]
-
-
-def _versions(swarm: RealSwarm) -> set[str]:
-    argv = ["-H", swarm.daemons[1].url, "node", "ls", "--versions", "--format={{.SwarmdVersion}}"]
-    return set(subprocess.check_output([sys.executable, "-m", "swarmd", *argv], text=True).split())
 
 
 def _create(swarm: RealSwarm, number: int, name: str) -> str:

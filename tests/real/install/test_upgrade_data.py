@@ -4,10 +4,10 @@ import compileall
 
 import pytest
 
-from swarmd import __version__
-from tests.real.pools import await_copies, cleaning_pools
+from tests.real.pools import cleaning_pools
 from tests.real.record_data import NEW_HOME, OLD_HOME, DataSwarm, use_data
-from tests.real.versions import LATEST, LEVEL_9, SOURCE, unpacked
+from tests.real.upgrading import upgrade_with_mirrors
+from tests.real.versions import LATEST, LEVEL_9, LEVEL_10, SOURCE, unpacked
 
 pytestmark = [pytest.mark.real, pytest.mark.timeout(900)]
 
@@ -26,20 +26,9 @@ def describe(user: DataSwarm):
     )
 
 
-def upgrade(user: DataSwarm) -> None:
-    swarm = user.swarm
-    for number in (NEW_HOME, OLD_HOME, 1):
-        swarm.daemons[number].end()
-        swarm.daemons[number].source = None
-        swarm.start(number)
-        await_copies(swarm, 1)  # also between versions
-    versions = user.run("node ls --versions --format={{.SwarmdVersion}}")
-    assert set(versions.split()) == {__version__}
-
-
 @pytest.mark.parametrize(
     "version",
-    [LEVEL_9, pytest.param(LATEST, marks=pytest.mark.upgrade)],
+    [LEVEL_9, LEVEL_10, pytest.param(LATEST, marks=pytest.mark.upgrade)],
     ids=lambda folder: folder.name,
 )
 def test_all_of_it_goes_on(hosts, tmp_path, version):
@@ -51,7 +40,7 @@ def test_all_of_it_goes_on(hosts, tmp_path, version):
     with cleaning_pools(hosts), use_data(hosts, tmp_path) as user:
         before = describe(user)
         assert len(before[2]) == 1
-        upgrade(user)
+        upgrade_with_mirrors(hosts, (NEW_HOME, OLD_HOME, 1))
         assert describe(user) == before
 
         archive = tmp_path / "lost.tar"

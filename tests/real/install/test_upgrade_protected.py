@@ -1,15 +1,15 @@
-"""The latest release's protection, save, take-over and hand-back go on after an upgrade."""
+"""A release's protection, save, take-over and hand-back go on after an upgrade."""
 
 import compileall
 
 import pytest
 
-from swarmd import __version__
 from tests.real.pools import await_copies, cleaning_pools
 from tests.real.record_projects import Projects, use_projects
-from tests.real.versions import LATEST, SOURCE, unpacked
+from tests.real.upgrading import upgrade_with_mirrors
+from tests.real.versions import LATEST, LEVEL_10, SOURCE, unpacked
 
-pytestmark = [pytest.mark.real, pytest.mark.upgrade, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.real, pytest.mark.timeout(900)]
 
 READ = "echo $RELEASE; cat /data/rows"
 
@@ -23,17 +23,6 @@ def describe(user: Projects):
         {(volume["Hostname"], volume["Name"], volume["State"]) for volume in volumes["Volumes"]},
         {(kept["Name"], kept["NodeID"], kept["Condition"]) for kept in volumes["Kept"]},
     )
-
-
-def upgrade(user: Projects) -> None:
-    swarm = user.swarm
-    for number in (3, 2, 1):
-        swarm.daemons[number].end()
-        swarm.daemons[number].source = None
-        swarm.start(number)
-        await_copies(swarm, 1)  # also between versions
-    versions = user.run("shop", "swarmd node ls --versions --format={{.SwarmdVersion}}")
-    assert set(versions.split()) == {__version__}
 
 
 def undo_the_release(user: Projects) -> None:
@@ -77,16 +66,21 @@ def fail_over(user: Projects) -> None:
     assert rows.split() == ["1", "first", "third"]
 
 
-def test_all_of_it_goes_on(hosts, tmp_path, engine_bin):
+@pytest.mark.parametrize(
+    "version",
+    [LEVEL_10, pytest.param(LATEST, marks=pytest.mark.upgrade)],
+    ids=lambda folder: folder.name,
+)
+def test_all_of_it_goes_on(hosts, tmp_path, engine_bin, version):
     hosts.reset()
-    code = unpacked(LATEST / SOURCE, tmp_path / "release")
+    code = unpacked(version / SOURCE, tmp_path / "release")
     assert compileall.compile_dir(code, quiet=1)
     for daemon in hosts.daemons.values():
         daemon.source = code
     with cleaning_pools(hosts):
         user = use_projects(hosts, tmp_path / "projects", engine_bin)
         before = describe(user)
-        upgrade(user)
+        upgrade_with_mirrors(hosts, (3, 2, 1))
         assert describe(user) == before
         assert "Nothing had to change" in user.run("shop", "swarmd up")
         undo_the_release(user)

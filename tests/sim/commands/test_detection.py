@@ -9,7 +9,7 @@ import pytest
 
 from swarmd.lib.advice import NextStep
 from tests.house.tree import ROOT
-from tests.real.versions import LATEST, LEVEL_9, SOURCE, unpacked
+from tests.real.versions import LEVEL_9, LEVEL_10, SOURCE, unpacked
 from tests.sim.commands import sequences
 from tests.sim.commands.sequences import draw, run, search, shrink
 
@@ -136,7 +136,7 @@ def test_the_seeds_find_a_fault_of_the_release(pattern: str, words: str, tmp_pat
 
 @pytest.mark.parametrize(("pattern", "words"), FALSE_PROMISES.values(), ids=FALSE_PROMISES)
 def test_the_disasters_find_a_false_promise(pattern: str, words: str, tmp_path: Path) -> None:
-    assert "has not returned as forecast" in search_with(LATEST, pattern, words, tmp_path)
+    assert "has not returned as forecast" in search_with(LEVEL_10, pattern, words, tmp_path)
 
 
 def search_with(version: Path, pattern: str, words: str, folder: Path) -> str:

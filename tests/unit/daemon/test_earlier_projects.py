@@ -3,16 +3,9 @@
 `tests/real/install/test_upgrade_protected.py` goes on with such projects on real hosts.
 """
 
-import asyncio
-import json
-from types import SimpleNamespace
-
-import msgspec
 import pytest
 
 from swarmd.agent import state as agent_state
-from swarmd.api import routes
-from swarmd.linux.disk import FileDisk
 from swarmd.model.storage.stamps import Condition
 from swarmd.stacks.saves import is_saved, list_versions
 from swarmd.store.losses import find_mirror_copy
@@ -20,9 +13,8 @@ from swarmd.store.saves import find_data
 from swarmd.volumes.take_over._journal import Journal
 from swarmd.wire.packed import pack, unpack
 from tests.real.record_projects import TARGETS, name_image
-from tests.real.versions import RECORDED, SAID, STATE, WITH_PROJECTS, unpacked
-from tests.unit.api.fake_cluster import Api, request
-from tests.unit.daemon.helpers.earlier_state import Reopened, changed, identity_on, replayed
+from tests.real.versions import RECORDED, WITH_PROJECTS
+from tests.unit.daemon.helpers.earlier_state import changed, identity_on, open_recording
 
 FOLDERS = [folder for folder in RECORDED if (folder / WITH_PROJECTS).exists()]
 #: Their answers also depend on what the nodes report.
@@ -31,32 +23,14 @@ REPORTED = ("swarmd/volumes", "swarmd/problems", "swarmd/stacks/notes/hand-back"
 
 @pytest.fixture(scope="module", params=FOLDERS, ids=lambda folder: folder.name)
 def swarm(request, tmp_path_factory):
-    folder = request.param / WITH_PROJECTS
-    said = json.loads((folder / SAID).read_text())
-    state = unpacked(folder / STATE, tmp_path_factory.mktemp("state")) / "manager"
-    disk = FileDisk(state)
-    identity = identity_on(disk)
-    store = asyncio.run(replayed(disk, identity, voters=3))
-    api = Api(Reopened(store.glance(), said))
-    api.cluster.now = api.cluster.view().time
-    yield SimpleNamespace(
-        api=api,
-        view=api.cluster.view(),
-        said=said,
-        disk=disk,
-        state=state,
-        node_id=identity.node_id,
-    )
-    disk.close()
+    with open_recording(request.param / WITH_PROJECTS, tmp_path_factory, voters=3) as opened:
+        yield opened
 
 
 @pytest.mark.parametrize("path", [path for path in TARGETS if path not in REPORTED])
 async def test_the_api_gives_the_recorded_answer(swarm, path):
-    route = routes.find("GET", f"/{path}")
-    asked = msgspec.structs.replace(request(), params=route.params)
-    answer = await swarm.api.front.answer(route.name, asked)
     assert swarm.said[path]
-    assert changed(swarm.said[path], json.loads(answer.body)) == []
+    assert changed(swarm.said[path], await swarm.get(path)) == []
 
 
 def test_the_protected_project_has_its_mirror_and_its_next_release_is_saved(swarm):
@@ -72,7 +46,8 @@ def test_the_save_belongs_to_the_image_before_the_release(swarm):
     assert data.pending is None
     assert list_versions(swarm.view, "shop", save.revision)["shop_db"].spec.image == name_image(1)
     assert list_versions(swarm.view, "shop", save.release)["shop_db"].spec.image == name_image(2)
-    assert (home.service, home.slot, home.node_id) == ("shop_db", 1, swarm.node_id)
+    node_id = identity_on(swarm.disks["manager"]).node_id
+    assert (home.service, home.slot, home.node_id) == ("shop_db", 1, node_id)
     assert home.snapshot
     assert home.backup
 
@@ -86,7 +61,7 @@ def test_the_volumes_keep_their_records(swarm):
 
 
 def test_the_host_knows_the_containers_that_a_hand_back_would_start(swarm):
-    stored = (swarm.state / "take-overs").read_bytes()
+    stored = (swarm.folder / "manager/take-overs").read_bytes()
     journals = unpack(stored, dict[str, Journal])
     assert changed(unpack(stored, object), unpack(pack(journals), object)) == []
     assert journals["notes"].phase.is_committed
@@ -94,7 +69,7 @@ def test_the_host_knows_the_containers_that_a_hand_back_would_start(swarm):
 
 
 def test_the_host_still_knows_its_tasks_and_the_stamps_that_they_expect(swarm):
-    saved = agent_state.load(swarm.disk, swarm.view.cluster.id)
+    saved = agent_state.load(swarm.disks["manager"], swarm.view.cluster.id)
     running = {task["ID"] for task in swarm.said["tasks"] if task["Status"]["State"] == "running"}
     tasks = [task for task in saved.assignments.tasks if task.id in running]
     names = {copy.stamp.name for task in tasks for copy in task.copies}

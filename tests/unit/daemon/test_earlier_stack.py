@@ -27,6 +27,7 @@ from tests.real.versions import (
     LEVEL_7,
     LEVEL_8,
     LEVEL_9,
+    LEVEL_10,
     RECORDED,
     SAID,
     STATE,
@@ -85,7 +86,10 @@ def test_the_agent_still_knows_the_files_of_its_task(manager: Manager) -> None:
 
 
 @pytest.mark.parametrize(
-    "manager", [LEVEL_7, LEVEL_8, LEVEL_9, LATEST], indirect=True, ids=lambda folder: folder.name
+    "manager",
+    [LEVEL_7, LEVEL_8, LEVEL_9, LEVEL_10, LATEST],
+    indirect=True,
+    ids=lambda folder: folder.name,
 )
 async def test_a_terminal_and_the_change_of_a_user_are_remembered(manager: Manager) -> None:
     (user,) = manager.api.cluster.view().cluster.users
@@ -95,7 +99,7 @@ async def test_a_terminal_and_the_change_of_a_user_are_remembered(manager: Manag
 
 
 @pytest.mark.parametrize(
-    "manager", [LEVEL_8, LEVEL_9, LATEST], indirect=True, ids=lambda folder: folder.name
+    "manager", [LEVEL_8, LEVEL_9, LEVEL_10, LATEST], indirect=True, ids=lambda folder: folder.name
 )
 def test_logins_receivers_and_the_ca_of_routes_keep_their_secrets(manager: Manager) -> None:
     view = manager.api.cluster.view()

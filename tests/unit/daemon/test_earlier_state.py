@@ -14,7 +14,17 @@ from swarmd.model.ids import ClusterID
 from swarmd.model.node import Role
 from swarmd.model.task import TaskState
 from swarmd.store.tables import Tables
-from tests.real.versions import LATEST, LEVEL_7, LEVEL_8, LEVEL_9, RECORDED, SAID, STATE, unpacked
+from tests.real.versions import (
+    LATEST,
+    LEVEL_7,
+    LEVEL_8,
+    LEVEL_9,
+    LEVEL_10,
+    RECORDED,
+    SAID,
+    STATE,
+    unpacked,
+)
 from tests.unit.api.fake_cluster import Api
 from tests.unit.daemon.helpers.earlier_state import (
     Json,
@@ -82,7 +92,10 @@ def test_networks_are_as_they_were(api: Api, said_then: Json) -> None:
 
 
 @pytest.mark.parametrize(
-    "version", [LEVEL_7, LEVEL_8, LEVEL_9, LATEST], indirect=True, ids=lambda folder: folder.name
+    "version",
+    [LEVEL_7, LEVEL_8, LEVEL_9, LEVEL_10, LATEST],
+    indirect=True,
+    ids=lambda folder: folder.name,
 )
 def test_updates_and_jobs_are_where_they_were(api: Api) -> None:
     view = api.cluster.view()
@@ -102,7 +115,10 @@ def test_updates_and_jobs_are_where_they_were(api: Api) -> None:
 
 
 @pytest.mark.parametrize(
-    "version", [LEVEL_7, LEVEL_8, LEVEL_9, LATEST], indirect=True, ids=lambda folder: folder.name
+    "version",
+    [LEVEL_7, LEVEL_8, LEVEL_9, LEVEL_10, LATEST],
+    indirect=True,
+    ids=lambda folder: folder.name,
 )
 def test_segments_and_virtual_ipv6_addresses_are_kept(api: Api) -> None:
     (wide,) = (one for one in api.cluster.view().networks().values() if one.spec.name == "wide")

@@ -1,7 +1,16 @@
 """The helpers of `test_earlier_state` that other tests use too."""
 
+import asyncio
+import contextlib
+import json
+from collections.abc import Iterator, Mapping
+from pathlib import Path
 from typing import Any
 
+import msgspec
+import pytest
+
+from swarmd.api import routes
 from swarmd.ca.crypto import X509Crypto
 from swarmd.linux.clock import SystemClock, SystemRandom
 from swarmd.linux.disk import FileDisk
@@ -15,7 +24,8 @@ from swarmd.raft.storage import Storage
 from swarmd.store.store import Store
 from swarmd.store.tables import Tables
 from swarmd.wire.node import ManagerStatus
-from tests.unit.api.fake_cluster import FakeCluster
+from tests.real.versions import SAID, STATE, unpacked
+from tests.unit.api.fake_cluster import Api, FakeCluster, request
 
 Json = Any
 #: Docker names a pool that nobody chose, and says nothing of an endpoint without addresses.
@@ -40,6 +50,51 @@ class Reopened(FakeCluster):
     def root_facts(self) -> CertificateFacts:
         assert self.tables.cluster is not None
         return X509Crypto().facts(self.tables.cluster.root_certificate)
+
+
+class Recording:
+    """A recorded swarm: its hosts' disks, what its API said, and today's API on its records."""
+
+    def __init__(
+        self, folder: Path, disks: Mapping[str, FileDisk], said: Json, voters: int
+    ) -> None:
+        self.folder = folder
+        self.disks = disks
+        self.said = said
+        manager = disks["manager"]
+        store = asyncio.run(replayed(manager, identity_on(manager), voters=voters))
+        self.api = Api(Reopened(store.glance(), said))
+        self.api.cluster.now = self.api.cluster.view().time
+        self.view = self.api.cluster.view()
+
+    async def get(self, path: str) -> Json:
+        """Today's answer."""
+        route = routes.find("GET", f"/{path}")
+        asked = msgspec.structs.replace(request(), params=route.params)
+        return json.loads((await self.api.front.answer(route.name, asked)).body)
+
+    def list_running(self, host: str) -> set[str]:
+        """The ids of the tasks that ran on that host."""
+        node_id = identity_on(self.disks[host]).node_id
+        return {
+            task["ID"]
+            for task in self.said["tasks"]
+            if (task.get("NodeID"), task["Status"]["State"]) == (node_id, "running")
+        }
+
+
+@contextlib.contextmanager
+def open_recording(
+    recorded: Path, folders: pytest.TempPathFactory, *, voters: int
+) -> Iterator[Recording]:
+    folder = unpacked(recorded / STATE, folders.mktemp("state"))
+    with contextlib.ExitStack() as stack:
+        disks = {
+            host: stack.enter_context(contextlib.closing(FileDisk(folder / host)))
+            for host in ("manager", "worker")
+            if (folder / host).exists()
+        }
+        yield Recording(folder, disks, json.loads((recorded / SAID).read_text()), voters)
 
 
 def identity_on(disk: FileDisk) -> Identity:
