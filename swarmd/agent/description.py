@@ -53,6 +53,8 @@ class NodeFacts(msgspec.Struct, frozen=True, kw_only=True):
     #: a duration in nanoseconds: how long it took to detect that the storage pool refuses writes;
     #: 0 if it has not failed
     pool_failure: int = 0
+    #: see `NodeDescription.pooled_volumes`
+    pooled_volumes: tuple[tuple[str, ...], ...] | None = None
     #: whether a new image may not fit on the engine's disk
     is_disk_filling: bool = False
     held_socket: HeldSocket | None = None
@@ -78,6 +80,7 @@ def describe(info: EngineInfo | None, facts: NodeFacts) -> NodeDescription:
             swarmd_version=facts.swarmd_version,
             pool=facts.pool,
             pool_failure=facts.pool_failure,
+            pooled_volumes=facts.pooled_volumes,
             holds_socket=facts.held_socket is not None,
             is_front=facts.is_front,
         )
@@ -107,6 +110,7 @@ def describe(info: EngineInfo | None, facts: NodeFacts) -> NodeDescription:
         swarmd_version=facts.swarmd_version,
         pool=facts.pool,
         pool_failure=facts.pool_failure,
+        pooled_volumes=facts.pooled_volumes,
         is_disk_filling=facts.is_disk_filling,
         holds_socket=facts.held_socket is not None,
         is_front=facts.is_front,

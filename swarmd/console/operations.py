@@ -20,6 +20,8 @@ _PATH = "/swarmd/operations"
 #: The lists in the daemon's answer from which pages build the table of slots.
 SLOT_LISTS = ("Homes", "Losses", "Mirrors", "Operations")
 _PLANNED_FIELDS = ("Source", "Node", "Volumes", "Sharers", "StopsTask")
+#: Stands for the mirror's copy, in place of a backup's id.
+MIRROR = "mirror"
 #: A slot's name that is safe in a path.
 SLOT = rf"{ID}\.[1-9][0-9]{{0,8}}"
 
@@ -31,7 +33,7 @@ class SlotChange(msgspec.Struct, frozen=True, kw_only=True):
     slot: Annotated[str, msgspec.Meta(pattern=rf"\A{SLOT}\Z")]
     #: the leader chooses if it is empty
     node: str = ""
-    #: the id of the backup to restore
+    #: the id of the backup to restore, or `MIRROR`
     backup: str = ""
     version: str = ""
 
@@ -102,12 +104,16 @@ async def _prepare(client: Client, change: SlotChange) -> tuple[Json, Json]:
     backup = None
     is_home_down = False
     if change.action == "restore":
-        backup = await _find_backup(client, change)
         homes = (await list_slots(client))["Homes"]
         is_home_down = any(
             home["Slot"] == change.slot and home["State"] == "down" for home in homes
         )
-        request |= {"Backup": backup["ID"], "Mode": backup["Mode"], "IfLost": is_home_down}
+        request["IfLost"] = is_home_down
+        if change.backup == MIRROR:
+            request["Mirror"] = True
+        else:
+            backup = await _find_backup(client, change)
+            request |= {"Backup": backup["ID"], "Mode": backup["Mode"]}
     answer = await client.post(_PATH, request, {"dry-run": "1"})
     operation = answer["Operation"]
     if not operation["Node"]:
@@ -119,7 +125,7 @@ async def _prepare(client: Client, change: SlotChange) -> tuple[Json, Json]:
         "differences": [],
         "notes": "\n\n".join(answer["Warnings"]),
         "operation": operation,
-        "backup": backup,
+        "backup": backup or operation.get("Backup"),
         "isHomeDown": is_home_down,
         "version": hashlib.sha256(msgspec.json.encode(facts)).hexdigest(),
     }

@@ -43,7 +43,7 @@ def plan_protection(client: Client, stack: str, options: Options) -> Plan:
 
 
 def _encode(options: Options) -> object:
-    return msgspec.to_builtins(msgspec.structs.replace(options, makes_homes=True))
+    return msgspec.to_builtins(msgspec.structs.replace(options, makes_homes=True, fills_pools=True))
 
 
 def await_deployment(client: Client, stack: str, progress: _Progress) -> None:
@@ -88,6 +88,8 @@ def apply_protection(
             progress(f"Moving {home.title}")
             _check_succeeded(home, _run_operation(client, home, Action="move", Node=node))
     client.post(_make_path(stack), msgspec.to_builtins(plan.settings))
+    for slot in plan.pool_moves:
+        _move_into_pool(client, stack, slot, progress)
     requested = set[tuple[str, str]]()
     for home in _await_copies(client, stack, progress, requested).homes:
         if home.slot in plan.backups and (home.slot, "backup") not in requested:
@@ -118,6 +120,32 @@ def _assign_homes(client: Client, stack: str, homes: Sequence[NewHome]) -> None:
         naming = {"Volume": volume.anonymous_name, "Name": volume.name}
         client.post(path("swarmd", "tasks", volume.task, "volumes"), naming)
     client.post(_make_path(stack, "homes"), msgspec.to_builtins(homes))
+
+
+def _move_into_pool(client: Client, stack: str, slot: str, progress: _Progress) -> None:
+    """Move the data of a home without a mirror into its pool, before a backup could stop it."""
+
+    def await_report(is_reported: Callable[[HomeStatus], bool]) -> HomeStatus:
+        statuses = poll(
+            lambda: fetch_status(client, stack),
+            interval_s=_POLL_INTERVAL_S,
+            timeout_s=_STALL_TIMEOUT_S,
+            advice=_RETRY_ADVICE.format(stack),
+        )
+        for status in statuses:
+            for home in status.homes:
+                if home.slot == slot and is_reported(home):
+                    return home
+        raise PreconditionError(
+            f"the host of {slot} has not reported its pool. {_RETRY_ADVICE.format(stack)}"
+        )
+
+    home = await_report(lambda home: home.has_pool)
+    if not home.is_in_pool:
+        progress(f"{home.title}: moving the data into the pool")
+        move = _run_operation(client, home, Action="move", Node=home.node, IntoPool=True)
+        _check_succeeded(home, move)
+        await_report(lambda home: home.is_in_pool)
 
 
 def _create_repository(client: Client, stack: str, options: Options) -> None:

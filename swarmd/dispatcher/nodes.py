@@ -141,6 +141,9 @@ def _sanitize_description(
     become part of commands on other nodes.  Docker's clients refuse the whole list of nodes if they
     cannot decode one value.  In messages, backticks would make a part of the name look like advice.
     """
+    pooled_volumes = description.pooled_volumes
+    if pooled_volumes is None and node.description:
+        pooled_volumes = node.description.pooled_volumes
     others = description.other_addresses[:MOST_OTHER_ADDRESSES]
     other_addresses = (_normalize(ipaddress.ip_address, address) for address in others)
     subnets = (_normalize(ipaddress.ip_network, subnet) for subnet in description.subnets)
@@ -157,6 +160,7 @@ def _sanitize_description(
         port=description.port if description.port in _PORTS else 0,
         other_addresses=tuple(filter(None, other_addresses)),
         homes=forgotten_changes(view, node, description.homes),
+        pooled_volumes=pooled_volumes,
     )
 
 

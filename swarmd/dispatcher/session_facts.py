@@ -16,6 +16,7 @@ from swarmd.lib.memo import Memo
 from swarmd.model.assignment import ManagerAddress, SessionMessage
 from swarmd.model.cluster import BEGINNING, Cluster
 from swarmd.model.deployment.stack import stack_in
+from swarmd.model.features import LEVEL_0_7
 from swarmd.model.ids import NodeID
 from swarmd.model.networking.floating import FloatingPlan, plan_floating
 from swarmd.model.node import Node, Role
@@ -79,6 +80,7 @@ def session_message(
         ),
         copies=_list_copies(view, node) if can_stamp(view, node) else None,
         saves=list_snapshots(view, node.id) if node.pool else None,
+        lists_pool=bool(node.pool) and cluster.feature_level >= LEVEL_0_7,
     )
 
 

@@ -11,15 +11,19 @@ from collections.abc import Iterator, Sequence
 
 from msgspec.structs import replace
 
-from swarmd.dispatcher.scheduler.data_steps import advise_accepting, advise_taking_mirror
+from swarmd.dispatcher.scheduler.data_steps import (
+    advise_accepting,
+    advise_taking_mirror,
+    list_ways_to,
+)
 from swarmd.dispatcher.scheduler.reverted_data import find_mirror_conflict
 from swarmd.health.hosts import advise_three_managers, node_key
 from swarmd.health.losses import loss_key, unusable_key
 from swarmd.health.mirrors import advise_on_mirror, format_image_key
 from swarmd.health.problem import BRIEF, CERTAIN, PLANNED, Problem, Topic, of_service
-from swarmd.health.stranded import assess_slots, is_relayed
+from swarmd.health.stranded import assess_slots, awaits_decision, is_relayed
 from swarmd.health.upkeep import last_backup_key
-from swarmd.lib.advice import NextStep, chain_steps
+from swarmd.lib.advice import NextStep, chain_steps, merge_steps
 from swarmd.lib.golang import duration_text
 from swarmd.lib.printable import quote_word
 from swarmd.model.faults import FaultKind, fault_key
@@ -32,7 +36,7 @@ from swarmd.model.storage.volumes import home_slot
 from swarmd.ports import Timestamp
 from swarmd.store.data_location import find_awaited_volume
 from swarmd.store.find import refer_to_node
-from swarmd.store.losses import find_newest_copy
+from swarmd.store.losses import find_newest_copy, list_reported_writes
 from swarmd.store.view import View
 from swarmd.volumes.failover import (
     describe_passed_over_mirror,
@@ -41,6 +45,7 @@ from swarmd.volumes.failover import (
     list_failover_slots,
 )
 from swarmd.volumes.lookups import has_enough_managers, has_quorum_without, is_lost, name_of
+from swarmd.volumes.pins import advise_on_pinned_mirror
 from swarmd.volumes.recovery import Method, forecast_recovery
 from swarmd.volumes.status import status_text
 from swarmd.wire.times import rfc3339
@@ -74,15 +79,13 @@ def examine_failovers(view: View, now: Timestamp, owner: str = "") -> Iterator[P
         yield of_service(view, service, problem) if problem else None
     for record in view.failovers().values():
         if (subject := view.service_named(record.service)) and owner in ("", subject.name):
-            for writes in record.lost_writes:
-                if node := view.node(writes.node_id):
-                    problem = _describe_lost_writes(view, record, writes, node)
-                    yield of_service(view, subject, problem)
+            for writes in list_reported_writes(view, record):
+                yield of_service(view, subject, _describe_lost_writes(view, record, writes, now))
 
 
 def describe_failovers(view: View, service: Service, now: Timestamp) -> Iterator[str]:
     """Yield what would happen, or has happened, to the service's home, for `service explain`."""
-    owner, _ = home_slot(view.spec(service).labels, service.name, 1)
+    owner, _ = home_slot(view.bound_spec(service).labels, service.name, 1)
     for problem in filter(None, examine_failovers(view, now, owner)):
         yield f"{problem.title}: {problem.advice}"
     for other, slot, home in list_failover_slots(view):
@@ -126,6 +129,8 @@ def _describe_risk(
             down = (node for node in view.nodes().values() if node.status.state is NodeState.DOWN)
             outage_keys = (node_key(node.id) for node in down if not node.status.has_left)
             steps = () if has_quorum_without(view, home) else advise_three_managers(view)
+            if pin := advise_on_pinned_mirror(view, service, slot, home):
+                steps = (*steps, *pin.steps)
             problem = replace(problem, grace=PLANNED, follows=next(outage_keys, ""), steps=steps)
         else:
             steps = _advise_on_copy(view, service, slot, home)
@@ -253,7 +258,10 @@ def _advise_saving(
         yield NextStep(f"save the old copy of {volume}{condition}", args)
 
 
-def _describe_lost_writes(view: View, record: Failover, writes: LostWrites, node: Node) -> Problem:
+def _describe_lost_writes(
+    view: View, record: Failover, writes: LostWrites, now: Timestamp
+) -> Problem:
+    node = view.nodes()[writes.node_id]
     host = name_of(node)
     volumes = ", ".join(writes.volumes)
     if record.id in node.homes:  # the slot has returned, so the old copy was renamed
@@ -280,9 +288,12 @@ def _describe_lost_writes(view: View, record: Failover, writes: LostWrites, node
     if find_mirror_conflict(view, record.id):
         # Accepting the loss would also choose the home's older data over the mirror's.
         step = NextStep("first choose between its reverted disk and its mirror")
+    elif awaits_decision(view, (record.service, record.slot), now):
+        # Accepting the loss would start the slot empty.
+        step = NextStep("first let it run again: its present host is down")
     elif not node.status.has_left:
         step = chain_steps(*_advise_saving(view, record, writes, node), step)
-    return Problem(
+    problem = Problem(
         key=f"lost-writes/{record.id}/{writes.down_at}",
         topic=Topic.LOST_DATA,
         title=f"{record.subject} {event}, and lacks its writes from {start} to "
@@ -297,4 +308,18 @@ def _describe_lost_writes(view: View, record: Failover, writes: LostWrites, node
         steps=(step,),
         outlook="Save what you need of them, and then accept the loss",
         needs_action=True,
+    )
+    if not writes.has_started_empty:
+        return problem
+    ways_back: Sequence[NextStep] = ()
+    if record.id not in node.homes:
+        cost = "what it has written since stays behind"
+        ways_back = list_ways_to(view, record.subject, node, f"return to the data on {host}", cost)
+    return replace(
+        problem,
+        title=f"{host} is back with the data that {record.subject} had before it started empty",
+        cause=f"it is in {f'its old copy of volume {volumes}' if volumes else 'its folders'}, and "
+        f"no task uses it. If {host} was only cut off, it took writes until its task stopped",
+        steps=merge_steps((*ways_back, step)),
+        outlook="Choose which data it goes on with",
     )

@@ -100,7 +100,7 @@ def _find_fate(view: View, slot: Slot, recovery: Recovery, now: Timestamp) -> Fa
         return Fate(Outcome.FAILS_OVER, recovery.delay, loss, age, is_mirrored)
     service = view.service_named(slot[0])
     lease = lease_of(view, service) if service else None
-    if lease is None:
+    if lease is None or copy:
         return Fate(Outcome.WAITS, None, loss, age, is_mirrored)
     return Fate(Outcome.STARTS_EMPTY, lease.kill_after + LEASE_MARGIN, loss, age)
 

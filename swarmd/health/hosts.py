@@ -129,6 +129,9 @@ def _add_steps(view: View, node: Node, outage: Problem, now: Timestamp | None) -
     if not slots:
         return outage if outage.steps else _add_first_step(view, node, outage)
     outlook = assess_slots(view, slots, node, now or view.time, hides_names=True)
+    # Waiting mends nothing, unless the host is only rebooting.
+    if outlook.is_any_waiting and outage.grace and not _was_vacated(view, node):
+        outage = replace(outage, grace=CERTAIN)
     return replace(
         outage,
         cause=". ".join(filter(None, (outage.cause, outlook.advice.cause))),

@@ -28,14 +28,16 @@ from swarmd.model.settings import mirror_interval
 from swarmd.model.storage.coverage import describe_unmirrored_mounts
 from swarmd.model.storage.mirror import Mirror
 from swarmd.model.storage.operation import Phase
-from swarmd.model.storage.volumes import home_slot
+from swarmd.model.storage.protection import is_protected
+from swarmd.model.storage.volumes import MIRROR, SHARED_HOME, home_slot
 from swarmd.ports import Timestamp
 from swarmd.store.data_location import find_awaited_volume
 from swarmd.store.find import refer_to_node
 from swarmd.store.view import View
 from swarmd.volumes.lookups import absence, describe_idle_pool, name_of, sharers
 from swarmd.volumes.mirrors.plan import find_move_into_pool, is_repetition
-from swarmd.volumes.slots import is_home_serving, list_read_only_volumes
+from swarmd.volumes.pins import advise_on_pinned_mirror
+from swarmd.volumes.slots import bound_slots, is_home_serving, list_read_only_volumes
 from swarmd.wire.times import rfc3339
 
 _CREATE_POOL = "`swarmd volume pool create --size SIZE`"
@@ -71,6 +73,7 @@ def find_mirror_problems(
 def describe_mirrors(view: View, service: Service, now: Timestamp) -> Iterator[str]:
     """Yield where the service's home is mirrored to and how recently, for `service explain`."""
     owner, _ = home_slot(view.bound_spec(service).labels, service.name, 1)
+    yield from (str(advice) for _, advice in list_pinned_homes(view, owner))
     for mirrored_service, mirror, home in _list_mirrors(view):
         if mirrored_service.name != owner:
             continue
@@ -90,6 +93,21 @@ def describe_mirrors(view: View, service: Service, now: Timestamp) -> Iterator[s
             yield from describe_unmirrored_mounts(view.bound_spec(member))
         for name in list_read_only_volumes(view, mirrored_service):
             yield f"the mirror leaves out volume {name}: it is only mounted read-only"
+
+
+def list_pinned_homes(view: View, owner: str = "") -> Iterator[tuple[Service, Advice]]:
+    """Yield each protected service to which a constraint denies a mirror, with the advice on that.
+
+    That is no problem, since the user may mean it.  `owner` limits the result to one service.
+    """
+    for service, slot, home in bound_slots(view):
+        labels = view.bound_spec(service).labels
+        lacks_mirror = is_protected(labels) and SHARED_HOME in labels and MIRROR not in labels
+        if not lacks_mirror or owner not in ("", service.name) or absence(home):
+            continue
+        if pin := advise_on_pinned_mirror(view, service, slot, home):
+            cause = f"{service.name} has no mirror and no fail-over, because {pin.cause}"
+            yield service, Advice(cause, pin.steps)
 
 
 def _list_mirrors(view: View) -> Iterator[tuple[Service, Mirror, Node]]:
@@ -241,14 +259,21 @@ def _advise_on_obstacle(
     if not home.pool:
         step = NextStep(f"run {_CREATE_POOL} there, or move the data")
         return Advice(f"{name_of(home)} has no pool", (step,))
-    if target is None:
-        if idle := describe_idle_pool(view, home):
-            return Advice(idle)
-        step = NextStep(f"add a host with a pool, or run {_CREATE_POOL} on another node")
-        return Advice("no other node that could run it has a pool", (step,))
-    if why := absence(target):
-        return Advice(f"{name_of(target)} {why}, and no other node that could run it has a pool")
-    return None
+    if target and not absence(target):
+        return None
+    service = view.service_named(mirror.service)
+    pin = advise_on_pinned_mirror(view, service, mirror.slot, home) if service else None
+    return pin or _advise_on_lack_of_pools(view, home, target)
+
+
+def _advise_on_lack_of_pools(view: View, home: Node, target: Node | None) -> Advice:
+    cause = "no other node that could run it has a pool"
+    if target:
+        return Advice(f"{name_of(target)} {absence(target)}, and {cause}")
+    if idle := describe_idle_pool(view, home):
+        return Advice(idle)
+    step = NextStep(f"add a host with a pool, or run {_CREATE_POOL} on another node")
+    return Advice(cause, (step,))
 
 
 def _advise_on_delay(mirror: Mirror, name: str) -> Advice:

@@ -43,7 +43,7 @@ def advise_on_filling_pool(view: View, node: Node, shortage: str) -> tuple[Advic
 
 def describe_full_pools(view: View, service: Service) -> Iterator[str]:
     """Yield the full pools that hold the service's home or its mirror, for `service explain`."""
-    owner, _ = home_slot(view.spec(service).labels, service.name, 1)
+    owner, _ = home_slot(view.bound_spec(service).labels, service.name, 1)
     remedy = "`swarmd status` says how to give it room"
     for mirror in view.mirrors().values():
         if mirror.service != owner:

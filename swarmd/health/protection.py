@@ -71,7 +71,7 @@ def list_protections(view: View, now: Timestamp) -> Iterator[Protection]:
     for backup in list_earlier_backups(view):
         shown = _EarlierBackup(slot=backup.subject, time=rfc3339(backup.at))
         earlier_backups.setdefault(backup.service.name, []).append(shown)
-    for spec in map(view.spec, view.services().values()):
+    for spec in map(view.bound_spec, view.services().values()):
         if is_one_off(spec.labels) or all(map(_is_of_system, list_data_mounts(spec))):
             continue
         owner_name, _ = home_slot(spec.labels, spec.name, 1)

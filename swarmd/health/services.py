@@ -55,7 +55,7 @@ from swarmd.health.problem import (
 )
 from swarmd.health.shortages import advise_on_constraints, phrase
 from swarmd.health.slow_starts import describe_start
-from swarmd.health.stranded import is_coming_back
+from swarmd.health.stranded import advise_on_waiting, is_coming_back
 from swarmd.lib.advice import Advice, NextStep, merge_steps
 from swarmd.model.deployment.project import is_compose
 from swarmd.model.ids import NodeID
@@ -233,7 +233,7 @@ class Examiner:
         wait_phrase = f"and {len(waiting) - 1} more wait" if len(waiting) > 1 else "waits"
         cause = f"{called(view, first)} {wait_phrase}: {phrase(nodes) or first.status.err}"
         former_node = self._find_former_node(first)
-        spec = view.spec(service)
+        spec = view.bound_spec(service)
         has_open_volume_operation = any(
             operation.service == service.name for operation in view.open_operations().values()
         )
@@ -254,7 +254,10 @@ class Examiner:
             follows = doubt_key(label_of(view, service, first.slot))
         elif is_sticky(spec.labels) and (records := locate_data(view, spec, first.slot).unusable):
             follows = unusable_key(records[0])
-        elif advice := _advise_on_former_owner(view, service, first):
+        elif advice := (
+            _advise_on_former_owner(view, service, first)
+            or self._advise_on_dead_home(service, waiting)
+        ):
             cause = f"{called(view, first)} {wait_phrase}: {advice.cause}"
             steps = advice.steps
         elif not follows and (advice := _advise_on_unmoved_data(view, service, first)):
@@ -283,6 +286,21 @@ class Examiner:
             steps=steps,
             needs_action=needs_action or None,
         )
+
+    def _advise_on_dead_home(self, service: Service, waiting: Sequence[Task]) -> Advice | None:
+        """Advise on the waiting tasks whose data is on a host that is down."""
+        view = self._view
+        slots = sorted({slot_of(view, task) for task in waiting})
+        nodes = {home.id: home for task in waiting for home in homes(view, task)}
+        pieces = [
+            advice
+            for _, home in sorted(nodes.items())
+            if (advice := advise_on_waiting(view, service, slots, home, self._now))
+        ]
+        if not pieces:
+            return None
+        steps = merge_steps(step for advice in pieces for step in advice.steps)
+        return Advice("; ".join(advice.cause for advice in pieces), steps)
 
     def _needs_manual_recovery(self, service: Service, waiting: Sequence[Task]) -> bool:
         """Return whether a person has to act, because a waiting task's former node is down.
@@ -379,7 +397,7 @@ def _advise_on_former_owner(view: View, service: Service, task: Task) -> Advice 
     loss = view.losses().get(label_of(view, service, task.slot))
     if loss and loss.awaits_restore:
         return explain_loss(view, loss, None)
-    spec = view.spec(service)
+    spec = view.bound_spec(service)
     return advise_on_data_wait(view, spec, task.slot) if is_sticky(spec.labels) else None
 
 

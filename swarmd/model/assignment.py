@@ -96,6 +96,8 @@ class SessionMessage(Record, frozen=True, kw_only=True):
     #: the snapshots from before releases that the node must retain (`SavedHome.snapshot`); None
     #: until the node has reported a *pool*, the file system for snapshots
     saves: tuple[str, ...] | None = None
+    #: whether the node is to report `NodeDescription.pooled_volumes`; from `LEVEL_0_7` on
+    lists_pool: bool = False
 
     def __repr__(self) -> str:
         return redacted(self, "gossip_keys")

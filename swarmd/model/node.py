@@ -153,6 +153,9 @@ class NodeDescription(Record, frozen=True, kw_only=True):
     #: the nanoseconds that the node needed to find that its pool accepts no writes, or 0 if it
     #: works; from `RENEWALS_LEVEL` on
     pool_failure: int = 0
+    #: the names of the volumes in the pool, in groups that one snapshot covers; from `LEVEL_0_7` on.
+    #: A node that has not listed them since its start sends None, and its record keeps the last list
+    pooled_volumes: tuple[tuple[str, ...], ...] | None = None
     #: whether the disk is so full that a new image may not fit, which makes updates pull first;
     #: from `DISK_LEVEL` on
     is_disk_filling: bool = False

@@ -148,7 +148,7 @@ STICKY = _define(
 MOVE_AFTER = _define(
     "swarmd.move-after",
     DURATION,
-    "Move a sticky slot once its node is down this long; without a fail-over it starts empty",
+    "Move a sticky slot once its node is down this long; without a backup it starts empty",
 )
 AWAIT_RESTART = _define(
     "swarmd.await-restart",

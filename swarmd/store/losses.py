@@ -19,6 +19,7 @@ from swarmd.model.cluster import to_logical_time
 from swarmd.model.features import LOSS_FENCES_LEVEL, LOSSES_LEVEL
 from swarmd.model.node import Node, NodeState, PoolState
 from swarmd.model.settings import home_label, home_service
+from swarmd.model.storage.failover import Failover, LostWrites
 from swarmd.model.storage.loss import Loss
 from swarmd.model.storage.mirror import Mirror
 from swarmd.model.storage.operation import Action, Backup, Mode, operation_id
@@ -26,7 +27,7 @@ from swarmd.model.storage.volume_record import VolumeRecord
 from swarmd.model.storage.volumes import SHARED_HOME
 from swarmd.ports import Timestamp
 from swarmd.store.data_location import find_returned_host, was_last_home, whereabouts
-from swarmd.store.entry import Change, Delete, Kind, PutLoss, level_of
+from swarmd.store.entry import Change, Delete, Kind, PutFailover, PutLoss, level_of
 from swarmd.store.homes import homes_of
 from swarmd.store.marks import former_home_labels
 from swarmd.store.view import View
@@ -159,6 +160,8 @@ def record_relabelling(
             yield from record_loss(view, node, slot, now)
     for label in filter(home_service, labels):
         yield from record_new_home(view, node, label, is_named=True)
+        if label not in node.homes:
+            yield from _take_back_data(view, node, label)
     for label in list_switched_homes(view, node, labels):
         loss = view.losses()[label]
         other_home_ids = [home.id for home in homes_of(view, label) if home.id != node.id]
@@ -166,6 +169,33 @@ def record_relabelling(
         # home that remains, the slot is back on its data.
         if other_home_ids == [loss.node_id] and loss.is_first:
             yield from end_loss(view, label)
+
+
+def _take_back_data(view: View, node: Node, label: str) -> Iterator[Change]:
+    """Forget that the node's data was given up, because a user sends the slot back to it."""
+    record = view.failovers().get(label)
+    if record is None:
+        return
+    remaining = tuple(
+        writes
+        for writes in record.lost_writes
+        if not (writes.has_started_empty and writes.node_id == node.id)
+    )
+    if remaining != record.lost_writes:
+        yield PutFailover(record=replace(record, lost_writes=remaining))
+
+
+def list_reported_writes(view: View, record: Failover) -> list[LostWrites]:
+    """Return the lost writes about which a user has to decide now.
+
+    A user who has started the slot empty has decided already, until the host with the data returns.
+    """
+    return [
+        writes
+        for writes in record.lost_writes
+        if (node := view.node(writes.node_id))
+        if not (writes.has_started_empty and node.status.state is NodeState.DOWN)
+    ]
 
 
 def list_switched_homes(view: View, node: Node, labels: Mapping[str, str]) -> list[str]:

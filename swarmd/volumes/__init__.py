@@ -33,6 +33,8 @@ Decide (no I/O):
     lookups     finds homes and nodes in the records
     slots       finds the volumes of a sticky slot, and the nodes that could take it
     requests    checks what a client asks for, and queues it
+    empty_start  lets a slot whose home is down start elsewhere without its data
+    pins        names the constraints that keep a slot from having a second host
     archive_requests  finds the volume and the node of an import or export
     schedule    queues the backups, prunes and trial restores that are due
     passwords   saves generated secrets before the data that depends on them

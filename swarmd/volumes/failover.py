@@ -63,6 +63,7 @@ from swarmd.volumes.lookups import (
     name_of,
     sharers,
 )
+from swarmd.volumes.pins import advise_on_pin
 from swarmd.volumes.repository import is_damaged, last_good
 from swarmd.volumes.requests import queued
 from swarmd.volumes.slots import (
@@ -75,7 +76,6 @@ from swarmd.volumes.slots import (
     tasks_in,
 )
 
-NO_OTHER_NODE = "no other node can run it: add one, or check its constraints"
 _MINUTE = 60 * SECOND
 #: The delay of a fail-over from a backup, without `--move-after`.
 #: A short partition must not discard all writes since the last backup.
@@ -508,8 +508,16 @@ def _check_other_nodes(view: View, service: Service, slot: int, home: Node) -> I
             f"the managers would have no quorum without {name_of(home)}: keep three managers up, "
             "or move the data to a worker"
         )
-    if not has_new_home(view, service, slot, home):
-        yield NO_OTHER_NODE
+    if lack := describe_lack_of_nodes(view, service, slot, home):
+        yield lack
+
+
+def describe_lack_of_nodes(view: View, service: Service, slot: int, home: Node) -> str:
+    """Say that no other node can run the slot, and why if that is known; or return "" if one can."""
+    if has_new_home(view, service, slot, home):
+        return ""
+    pin = advise_on_pin(view, service, slot, home)
+    return pin.cause if pin else "no other node can run it: add one, or check its constraints"
 
 
 def _check_dead_home(view: View, service: Service, slot: int, home: Node) -> Iterator[str]:
@@ -549,12 +557,27 @@ def record_lost_writes(view: View, restore: Operation) -> Iterator[Change]:
     """Yield the change that records the writes which a restore leaves on a dead home."""
     slot = (restore.service, restore.slot)
     source = view.node(restore.source)
-    if not (restore.backup and source) or level_of(view.cluster) < FAILOVER_LEVEL:
+    if source is None or level_of(view.cluster) < FAILOVER_LEVEL:
         return
     is_down = source.status.state is NodeState.DOWN
     if source.id == restore.node_id or not (is_down or restore.is_for_lost_home):
         return
     record = view.failovers().get(home_label(*slot)) or Failover(service=slot[0], slot=slot[1])
+    if restore.starts_empty:
+        given_up = LostWrites(
+            node_id=source.id,
+            volumes=tuple(volume.name for volume in restore.volumes),
+            copied_at=0,
+            down_at=source.status.since,
+            fenced_at=0,
+            is_manual=True,
+            has_started_empty=True,
+        )
+        lost_writes = (*record.lost_writes, given_up)
+        yield PutFailover(record=replace(record.without_home(), lost_writes=lost_writes))
+        return
+    if restore.backup is None:
+        return
     if restore.has_last_round:
         yield PutFailover(record=record.without_home())
         return

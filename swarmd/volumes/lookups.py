@@ -5,6 +5,8 @@ mount the same volumes share one home.  A *pool* is a node's btrfs file system f
 This module imports none of the scheduler's code.
 """
 
+from collections.abc import Collection
+
 from swarmd.lib.printable import quote_word
 from swarmd.model.features import OPERATIONS_LEVEL
 from swarmd.model.node import Availability, Node, NodeState, PoolState
@@ -75,6 +77,12 @@ def describe_full_pool(view: View, node_id: str) -> str:
     """
     node = view.node(node_id)
     return f"the pool of {name_of(node)} is full" if node and node.pool is PoolState.FULL else ""
+
+
+def is_in_pool(node: Node, volumes: Collection[str]) -> bool:
+    """Return whether the node has reported that one snapshot of its pool covers these volumes."""
+    groups = (node.description.pooled_volumes or ()) if node.description and node.pool else ()
+    return bool(volumes) and any(set(volumes).issubset(group) for group in groups)
 
 
 def is_lost(view: View, home: Node, service: str, slot: int) -> bool:

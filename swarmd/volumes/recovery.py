@@ -53,7 +53,6 @@ from swarmd.volumes.repository import (
 )
 from swarmd.volumes.slots import (
     describe_dump_refusal,
-    has_new_home,
     list_placed_members,
     list_read_only_volumes,
     slot_volumes,
@@ -237,7 +236,7 @@ def _describe_copy_limit(view: View, slot: _Slot, copy: Backup) -> str:
 
 
 def _describe_lack_of_nodes(view: View, slot: _Slot) -> str:
-    return "" if has_new_home(view, *slot) else failover.NO_OTHER_NODE
+    return failover.describe_lack_of_nodes(view, *slot)
 
 
 def _list_mirror_failures(view: View, slot: _Slot, copy: Backup) -> Iterator[str]:

@@ -36,6 +36,7 @@ from swarmd.model.storage.operation import (
     SlotVolume,
     operation_id,
 )
+from swarmd.model.storage.protection import is_protected
 from swarmd.model.storage.volumes import SHARED_HOME
 from swarmd.ports import Timestamp
 from swarmd.store.entry import level_of
@@ -47,7 +48,8 @@ from swarmd.store.view import View
 from swarmd.volumes import archive_requests, scratch, trial
 from swarmd.volumes._drain_attempts import choose_target, is_drain_move
 from swarmd.volumes._leases import find_confirmed_fence
-from swarmd.volumes.lookups import absence, homes_of, is_lost, name_of, sharers
+from swarmd.volumes.lookups import absence, homes_of, is_in_pool, is_lost, name_of, sharers
+from swarmd.volumes.pins import advise_on_pin
 from swarmd.volumes.repository import NO_REPOSITORY, SNAPSHOT_ID, last_good, location_of
 from swarmd.volumes.slots import (
     best_node,
@@ -84,6 +86,7 @@ class Request(
     after: dict[str, str] = {}
     mirror: bool = False
     start: bool = False
+    into_pool: bool = False
 
 
 def queued(
@@ -136,6 +139,7 @@ def requested(view: View, request: Request, run: str, now: Timestamp) -> Operati
         allows_empty=request.allow_empty,
         starts_services=request.start and request.action is Action.TRIAL,
         is_for_lost_home=request.if_lost,
+        is_pooled=request.into_pool and request.action is Action.MOVE,
         node_id=find_node(view, request.node).id if request.node else NO_NODE,
     )
     if request.mirror:
@@ -236,14 +240,38 @@ def _plan_archive(view: View, operation: Operation) -> Operation:
         operation,
         source=home.id if home else NO_NODE,
         sharers=names,
-        is_pooled=service is not None and _is_pooled(view, operation, service),
+        is_pooled=service is not None and _is_pooled(view, operation, service, home),
     )
 
 
-def _is_pooled(view: View, operation: Operation, service: Service) -> bool:
-    """Return whether the operation's new volumes belong in the pool."""
-    replaces_data = operation.action in REPLACING_ACTIONS
-    return replaces_data and mirror_interval(view.spec(service).labels) is not None
+def _is_pooled(view: View, operation: Operation, service: Service, home: Node | None) -> bool:
+    """Return whether the operation's new volumes belong in the pool.
+
+    Without a mirror, protected data that is in a pool stays in one.  Only a move to its own home
+    takes it out.
+    """
+    if operation.action not in REPLACING_ACTIONS:
+        return False
+    if mirror_interval(view.spec(service).labels) is not None:
+        return True
+    if operation.action is Action.MOVE and home and operation.node_id == home.id:
+        return operation.is_pooled  # as the request has said
+    return home is not None and has_pooled_data(view, service, operation.slot, home)
+
+
+def has_pooled_data(view: View, service: Service, slot: int, home: Node) -> bool:
+    """Return whether the slot is protected or mirrored, and one snapshot covers all its volumes."""
+    labels = view.spec(service).labels
+    if not (home.pool and (is_protected(labels) or mirror_interval(labels))):
+        return False
+    volumes = slot_volumes(view, service, slot, home, writable_only=True, skip_binds=True)
+    return is_in_pool(home, [volume.name for volume in volumes])
+
+
+def needs_snapshots(view: View, service: Service) -> bool:
+    """Return whether only a pool keeps the service's backups from stopping it."""
+    is_chosen = bool(view.spec(service).labels.get(BACKUP_MODE))
+    return backup_mode(view, service) is Mode.STOPPED and not is_chosen
 
 
 def _parse_backup(request: Request, slot: int) -> Backup:
@@ -286,7 +314,7 @@ def planned(view: View, operation: Operation) -> Operation:
         node_id=node.id,
         mode=mode,
         sharers=sharer_names(view, service, slot),
-        is_pooled=_is_pooled(view, operation, service),
+        is_pooled=_is_pooled(view, operation, service, home),
     )
     if mode is Mode.DUMP:
         if not (running and running[0].status.container):
@@ -323,7 +351,7 @@ def _plan_mirror_restore(view: View, operation: Operation) -> Operation:
 
 
 def _use_snapshots(view: View, operation: Operation, service: Service) -> Operation:
-    """Enable snapshots if the mirror has shown that the home can snapshot these volumes."""
+    """Enable snapshots if the mirror has shown, or the home has reported, that they are possible."""
     mirror = view.mirrors().get(home_label(operation.service, operation.slot))
     copied = mirror.copy.volumes if mirror and mirror.copy else ()
     missing = [volume.name for volume in operation.volumes if volume.name not in copied]
@@ -333,9 +361,16 @@ def _use_snapshots(view: View, operation: Operation, service: Service) -> Operat
         )
     if operation.action is Action.BACKUP and _has_just_entered_pool(view, operation):
         missing = []
-    if mirror is None or missing or mirror.is_refused or mirror.source != operation.source:
-        return operation
     node = view.nodes()[operation.node_id]
+    is_shown = mirror and not (missing or mirror.is_refused) and mirror.source == operation.source
+    is_reported = (
+        operation.action is Action.BACKUP
+        and not (mirror and mirror.target)
+        and node.pool is PoolState.READY
+        and has_pooled_data(view, service, operation.slot, node)
+    )
+    if not (is_shown or is_reported):
+        return operation
     if operation.action is Action.MOVE and not operation.is_in_place:
         is_possible = operation.is_pooled and node.pool is PoolState.READY and bool(copied)
         return msgspec.structs.replace(operation, uses_snapshots=is_possible)
@@ -461,7 +496,7 @@ def _choose_node(view: View, operation: Operation, service: Service, home: Node 
     node = node or best_node(view, service, operation.slot, home)
     if node is None:
         raise WaitError(f"no other node can run {subject}: name one to see why").with_steps(
-            _advise_on_lack_of_nodes(view, service, home)
+            _advise_on_lack_of_nodes(view, service, operation.slot, home)
         )
     if node is home and is_move and not node.pool:
         raise PreconditionError(f"{subject} is on {name_of(node)} already")
@@ -473,12 +508,15 @@ def _choose_node(view: View, operation: Operation, service: Service, home: Node 
     return node
 
 
-def _advise_on_lack_of_nodes(view: View, service: Service, home: Node | None) -> NextStep:
+def _advise_on_lack_of_nodes(
+    view: View, service: Service, slot: int, home: Node | None
+) -> NextStep:
     for node in view.nodes().values():
         is_suited = node is not home and matches(view.spec(service).constraints, node)
         if is_suited and not (node.is_ready or node.is_witness):
             return advise_readying(view, node)
-    return NextStep("add a host that can run it")
+    pin = advise_on_pin(view, service, slot, home) if home else None
+    return pin.steps[0] if pin else NextStep("add a host that can run it")
 
 
 def volumes_for(view: View, operation: Operation, service: Service) -> tuple[SlotVolume, ...]:
@@ -503,7 +541,7 @@ def volumes_for(view: View, operation: Operation, service: Service) -> tuple[Slo
         slot_volumes(view, service, slot, node, writable_only=uses_backup, skip_binds=uses_backup)
         for node in nodes
     )
-    if operation.mode is Mode.DUMP:
+    if operation.mode is Mode.DUMP or operation.starts_empty:
         return volumes
     if action is Action.MOVE and source_volumes != [volumes]:
         raise PreconditionError(

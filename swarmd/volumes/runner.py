@@ -98,6 +98,7 @@ class Runner:
         """Pass the leader's latest message to every component that works on this node's volumes."""
         self.on_session(message.operations)
         self.mirrors.saves = message.saves
+        self.mirrors.set_listing(is_wanted=message.lists_pool)
         self.mirrors.on_session(message.mirrors, message.operations)
         self.stamps.on_session(message)
 

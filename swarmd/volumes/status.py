@@ -203,7 +203,7 @@ def drop_followed_advice(view: View, operation: Operation) -> Operation:
     restore = view.operations().get(operation_id(operation.service, operation.slot, Action.RESTORE))
     if operation.phase is not Phase.FAILED or restore is None:
         return operation
-    if restore.phase is not Phase.DONE or restore.since <= operation.since:
+    if restore.phase is not Phase.DONE or restore.since <= operation.since or restore.starts_empty:
         return operation
     purpose = advise_taking_backup(operation.subject).purpose
     cause, advice, _ = operation.problem.partition(f". To {purpose}")
@@ -227,6 +227,8 @@ def status_text(operation: Operation) -> str:
         text = "reading the snapshot" if operation.snapshot else "saving in the pool"
         if operation.old_copies:
             text = "reading the old copy"
+        if operation.starts_empty:
+            text = "making empty volumes"
     if phase is Phase.ONLINE and operation.reads_mirror:
         return "taking the mirror's copy"
     if phase is Phase.ONLINE and operation.mode is Mode.STOPPED and not operation.has_archive:

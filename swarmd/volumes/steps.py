@@ -146,6 +146,9 @@ class Step:
         if operation.action is Action.SNAPSHOT:
             await save_in_pool(self._ports, operation, progress)
             return
+        if operation.starts_empty:
+            await self._local.prepare(operation, 0, may_run=operation.task_prefixes)
+            return
         restore = restore_from_pool if operation.snapshot else restore_old_copies
         try:
             self.update(warnings=await restore(self._ports, operation, progress))

@@ -130,7 +130,7 @@ class ProtectionHandlers:
             plan,
             lines=[*home_plan.lines, *plan.lines],
             costs=[*home_plan.costs, *plan.costs],
-            gaps=home_plan.gaps,
+            gaps=[*home_plan.gaps, *plan.gaps],
             new_homes=home_plan.new_homes,
         )
 

@@ -30,6 +30,7 @@ from swarmd.dispatcher.scheduler.lost_data import (
     RESTORE_LOST,
     choose_restore_command,
     describe_loss,
+    format_slots,
 )
 from swarmd.dispatcher.scheduler.reverted_data import find_mirror_conflict
 from swarmd.errors import (
@@ -40,8 +41,9 @@ from swarmd.errors import (
     SwarmError,
 )
 from swarmd.health.earlier_data import list_earlier_backups
+from swarmd.health.mirrors import list_pinned_homes
 from swarmd.health.protection import Protection, list_protections
-from swarmd.health.stranded import assess_slots, is_coming_back
+from swarmd.health.stranded import assess_slots, awaits_decision, is_coming_back
 from swarmd.lib.advice import Advice, NextStep, encode_advice
 from swarmd.model.deployment.project import is_compose
 from swarmd.model.features import (
@@ -75,12 +77,14 @@ from swarmd.store.losses import (
     find_last_backup,
     find_mirror_copy,
     keeps_data,
+    list_reported_writes,
 )
 from swarmd.store.old_copies import list_home_members
 from swarmd.store.view import View
 from swarmd.store.volume_records import list_kept_mounts
 from swarmd.store.volume_requests import accept_copies
-from swarmd.volumes.lookups import absence, homes_of
+from swarmd.volumes.empty_start import can_start_empty, request_empty_start
+from swarmd.volumes.lookups import absence, homes_of, name_of
 from swarmd.volumes.mirrors.plan import give_up_copy
 from swarmd.volumes.phases import cancelled
 from swarmd.volumes.repository import location_of
@@ -90,6 +94,7 @@ from swarmd.volumes.slots import (
     bound_slots,
     describe_unsaved_data,
     find_slot,
+    is_home_serving,
     split_slot,
 )
 from swarmd.volumes.status import list_unsaved_services, problems, shown, shown_mirror
@@ -143,6 +148,8 @@ async def list_operations(call: Call) -> Response:
         for backup in earlier_backups
         if is_seen(backup.service.name)
     ]
+    pinned_homes = list_pinned_homes(view) if call.request.flag("unsaved") else ()
+    pinned = [encode_advice(advice) for service, advice in pinned_homes if is_seen(service.name)]
     mirrors = [
         shown_mirror(view, mirror, now)
         for _, mirror in sorted(view.mirrors().items())
@@ -163,6 +170,7 @@ async def list_operations(call: Call) -> Response:
             "HasRepository": bool(location_of(view)),
             **({"Unsaved": unsaved} if unsaved else {}),
             **({"EarlierBackups": earlier} if earlier else {}),
+            **({"Pinned": pinned} if pinned else {}),
         }
     )
 
@@ -207,6 +215,8 @@ async def accept(call: Call) -> Response:
         return list(accept_copies(view, unusable, now))
 
     now = await call.time()
+    if slot := _find_waiting_slot(call.view, reference, now):
+        return await _start_empty(call, slot)
     if any(_give_up_writes(call.view, reference, now)):
         await call.write(decide)
         return respond.json({"WasLost": True, "HasBackup": False})
@@ -222,6 +232,36 @@ async def accept(call: Call) -> Response:
     was_lost = bool(loss or records)
     has_backup = was_lost and find_last_backup(call.view, slot) is not None
     return respond.json({"WasLost": was_lost, "HasBackup": has_backup})
+
+
+def _find_waiting_slot(view: View, reference: str, now: Timestamp) -> Slot | None:
+    """Return the slot if it waits for a home that is down, and has no other question open."""
+    if find_left_data(view, reference):
+        return None
+    try:
+        service, number = find_slot(view, reference)
+    except SwarmError:  # another kind of loss may fit the name
+        return None
+    slot = service.name, number
+    return slot if awaits_decision(view, slot, now) else None
+
+
+async def _start_empty(call: Call, slot: Slot) -> Response:
+    """Queue the operation that starts a slot without the data on its home, and respond with it."""
+    run = id_from("operation", call.request_id)
+    subject = format_slots([slot])
+
+    def decide(view: View, now: Timestamp) -> Sequence[Change]:
+        if not awaits_decision(view, slot, now):
+            raise PreconditionError(f"{subject} no longer waits for its node").with_steps(
+                NextStep("see what has become of it", ("swarmd", "status"))
+            )
+        operation = request_empty_start(view, *find_slot(view, subject), run, now)
+        return [PutOperation(record=operation)]
+
+    await call.write(decide)
+    has_backup = find_last_backup(call.view, slot) is not None
+    return respond.json({"WasLost": True, "HasBackup": has_backup, "OperationID": run})
 
 
 def _find_unusable(view: View, reference: str) -> tuple[Slot, list[VolumeRecord]]:
@@ -255,8 +295,9 @@ def _give_up_writes(view: View, reference: str, now: Timestamp) -> Iterator[Chan
             service, number = find_slot(view, reference)
             slot = service.name, number
     record = view.failovers().get(home_label(*slot))
-    if record and record.lost_writes:
-        yield PutFailover(record=msgspec.structs.replace(record, lost_writes=()))
+    if record and (reported := list_reported_writes(view, record)):
+        remaining = tuple(writes for writes in record.lost_writes if writes not in reported)
+        yield PutFailover(record=msgspec.structs.replace(record, lost_writes=remaining))
     mirror = find_mirror_conflict(view, home_label(*slot))
     if mirror and not is_lost(view, slot):
         if operation_id(*slot, Action.RESTORE) in view.open_operations():
@@ -279,9 +320,19 @@ def _refuse_while_down(view: View, reference: str, slot: Slot, now: Timestamp) -
         return PreconditionError(f"there is no loss to accept yet: {outlook.text}").with_steps(
             *steps
         )
-    removal = NextStep("remove that node first, if you want to give the data up", loses_data=True)
+    service = view.service_named(slot[0])
+    if service and is_home_serving(view, service, slot[1]):
+        cause = f"the host {name_of(home)} answers, and {reference} still gets its traffic there"
+        return PreconditionError(cause).with_steps(
+            NextStep("bring its swarmd and engine back, or switch that host off and try again")
+        )
+    purpose = "remove that node first, if you want to give the data up"
+    if not can_start_empty(view):
+        purpose = f"upgrade all managers, or {purpose}"
+    elif service is None:
+        purpose = f"deploy {slot[0]} again, or {purpose}"
     cause = "; ".join(filter(None, (f"{reference} still waits for its node", remarks)))
-    return PreconditionError(cause).with_steps(*steps, removal)
+    return PreconditionError(cause).with_steps(*steps, NextStep(purpose, loses_data=True))
 
 
 def _find_loss(view: View, reference: str, now: Timestamp) -> Loss | None:

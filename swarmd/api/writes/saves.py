@@ -30,7 +30,7 @@ from swarmd.store.view import View
 from swarmd.volumes.lookups import homes_of, sharers
 from swarmd.volumes.lost_saves import follow_old_copies
 from swarmd.volumes.repository import location_of
-from swarmd.volumes.requests import queued
+from swarmd.volumes.requests import has_pooled_data, queued
 from swarmd.volumes.slots import bound_slots, find_successor, slot_volumes
 
 
@@ -162,7 +162,8 @@ def _choose_operation(
         return replace(operation, is_requested=True, revision=save.revision, mode=mode)
 
     has_pool = home.pool and home.feature_level >= SAVES_LEVEL
-    if has_pool and mirror_interval(view.spec(service).labels):
+    is_mirrored = mirror_interval(view.spec(service).labels)
+    if has_pool and (is_mirrored or has_pooled_data(view, service, slot, home)):
         snapshot = find_or_queue(Action.SNAPSHOT, Mode.LIVE)
         if snapshot.phase is not Phase.FAILED or not location_of(view):
             return snapshot

@@ -64,7 +64,7 @@ def status(
                 reference = choose_reference(node_id, names)
                 for line in _describe_old_copies(node_volumes, reference, is_whole=everything):
                     click.echo(line)
-        if hint := _describe_unsaved(operations, ""):
+        for hint in filter(None, (_describe_unsaved(operations, ""), *_describe_pins(operations))):
             click.echo(f"\n{hint}")
         query = {"kind": "service,node,swarm", "limit": str(_MAX_CHANGES), "skip-routine": "1"}
         if events := client.get("/swarmd/history", query)["Events"]:
@@ -155,6 +155,13 @@ def _describe_unsaved(operations: Json, stack: str) -> str:
         location = "" if operations["HasRepository"] else " --backup-to LOCATION"
         advice = f"To protect it: swarmd protect {name}{location}"
     return one_line(f"The data of {', '.join(names[:_MAX_UNSAVED])}{more} has no backup. {advice}")
+
+
+def _describe_pins(operations: Json) -> Iterator[str]:
+    """Yield a paragraph for each protected service to which a constraint denies a mirror."""
+    for advice in filter(None, map(decode_advice, operations.get("Pinned", ()))):
+        steps = (f"  {line}" for step in advice.steps for line in format_step(step))
+        yield "\n".join((f"{one_line(advice.cause)}.", *steps))
 
 
 def _format_counts(

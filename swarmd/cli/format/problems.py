@@ -28,7 +28,9 @@ def describe_incident(
     mark = click.style(f"{problem['Severity'].upper():<8}", fg=_COLOURS.get(problem["Severity"]))
     since = f" (began {age(problem['Since'], now).lower()})" if problem["Since"] else ""
     yield f"\n{mark}  {format_headline(problem, since)}"
-    shown = effects if is_whole else effects[:_MAX_EFFECTS]
+    shown = effects
+    if len(effects) > _MAX_EFFECTS and not is_whole:
+        shown = sorted(effects, key=lambda effect: not _read_advice(effect).steps)[:_MAX_EFFECTS]
     lines = [_reword(_read_advice(problem).cause)]
     lines += (f"because of it: {_reword(_describe_effect(effect))}" for effect in shown)
     if omitted := len(effects) - len(shown):

@@ -71,8 +71,8 @@ function Tail({ path }) {
 
 function Incident({ swarm, may, problem, effects, hasCommands }) {
   const tail = [problem, ...effects].map((found) => findTail({ swarm, may, problem: found })).find(Boolean);
-  const [shown, more] = useFirst(effects, 3);
   const isNew = (step) => step.command && !problem.steps.some((own) => own.command === step.command);
+  const [shown, more] = useFirst(effects.toSorted((a, b) => b.steps.some(isNew) - a.steps.some(isNew)), 3);
   return html`<article class=${problem.severity === "critical" ? "bad" : "warn"}>
     <div class="row">
       <b class="grow"><${Title} problem=${problem} />${problem.verdict && `. ${inLocalTime(problem.verdict)}.`}</b>

@@ -32,7 +32,8 @@ function ProtectForm({ isFirst }) {
   const [isWithoutPools, setWithoutPools] = useState(false);
   return html`${isFirst && html`<${RepositoryForm} isRequired=${isWithoutPools} />`}
     <p>Besides daily backups, the data gets a mirror if there is a second host: a copy there that is only seconds old.
-      ${" "}For that, swarmd keeps the data in a pool, which is a storage area that it sets up on each of those hosts.</p>
+      ${" "}For that, swarmd keeps the data in a pool, which is a storage area that it sets up on each of those hosts.
+      ${" "}If no second host may run a service, a pool on its own host lets backups go on without stopping it.</p>
     <label class="row"><input type="checkbox" name="is_without_pools" onChange=${(event) => setWithoutPools(event.target.checked)} />Backups only: set up no pool</label>
     ${isWithoutPools && html`<p class="muted">Hosts that already have pools still mirror the data.</p>`}`;
 }

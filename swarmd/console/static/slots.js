@@ -47,7 +47,7 @@ const MovePlan = ({ swarm, operation }) => html`
 
 function RestorePlan({ swarm, operation, backup, isHomeDown }) {
   const { Slot, Source, Node } = operation;
-  return html`<p class="alert">This replaces ${describeData(operation)} with the backup of ${describeBackup(backup)}. ${
+  return html`<p class="alert">This replaces ${describeData(operation)} with the ${backup.ID ? "backup" : "mirror's copy"} of ${describeBackup(backup)}. ${
       Slot} will lack all that was written since.</p>
     <${Stop} ...${{ swarm, operation }} period="while its volumes are switched" />
     ${Source === Node ? html`<p>The present data stays on ${Node}, in volumes with “before” and the time of the restore added to their names.</p>`
@@ -63,9 +63,12 @@ const NodeChoice = ({ swarm, slot, usual }) => html`<label>Node<select name="nod
 
 function BackupChoice({ slot }) {
   const { data, error } = useLoaded(`/slots/${slot.name}/backups`);
-  if (!data) return html`<${Loading} error=${error} />`;
-  if (!data.length) return html`<${Empty}>${slot.name} has no backup in the swarm's repository.<//>`;
-  return html`<label>Backup<select name="backup">${data.toReversed().map((backup) => html`
+  const hasMirror = !isAtHome(slot) && slot.mirror?.IsNewest;
+  if (!data && !hasMirror) return html`<${Loading} error=${error} />`;
+  if (!data?.length && !hasMirror) return html`<${Empty}>${slot.name} has no backup in the swarm's repository.<//>`;
+  return html`<label>Backup<select name="backup">
+    ${hasMirror && html`<option key="mirror" value="mirror">the mirror on ${slot.mirror.Node}, ${describeBackup(slot.mirror)}</option>`}
+    ${data?.toReversed().map((backup) => html`
     <option key=${backup.ID} value=${backup.ID}>${describeBackup(backup)}, ${bytes(backup.SizeBytes)}, ${MODES[backup.Mode]}</option>`)}
   </select></label>`;
 }
@@ -110,6 +113,15 @@ const offerFor = (Button) => (swarm, may, name) => may("deploy", findService(swa
 export const offerRestore = offerFor(RestoreButton);
 export const offerMove = offerFor(MoveButton);
 
+const hasCopy = ({ mirror, operations }) => mirror?.IsNewest || operations.some(({ Action, Backup }) => Action === "backup" && Backup);
+
+/** A button for each slot that has lost its host and has a copy; or `children`, if the user may restore none. */
+export function LostRestores({ swarm, may, stack, children }) {
+  const { slots } = useSlots(swarm, true, (slot) => !isAtHome(slot) && hasCopy(slot) && may("deploy", slot.service)
+    && (!stack || slot.service.stack === stack));
+  return slots.length ? slots.map((slot) => html`<${RestoreButton} key=${slot.name} ...${{ swarm, slot }} label="Restore ${slot.name}" />`) : children;
+}
+
 /** The backups from before the present volumes were made. */
 export function EarlierBackups({ swarm, may, protections }) {
   const backups = new Map(protections.flatMap(({ EarlierBackups = [], Schedule }) => EarlierBackups.map((one) => [one.Slot, { ...one, Schedule }])));
@@ -126,7 +138,7 @@ export function DrainNote({ slots }) {
   return slots.length > 0 && html`<section class="card">
     <p>This node has the data of ${slots.map((slot) => slot.name).join(", ")}. ${slots.every(isAtHome)
       ? "The drain copies it while the tasks run, and they follow after a short stop. A task whose data cannot move stops, and waits for this node."
-      : "The node is down, so only a restore can bring it to another."}</p>
+      : "The node is down. Overview offers to restore that data on another, or to start without it."}</p>
   </section>`;
 }
 

@@ -1,6 +1,6 @@
 // The next steps of a problem: a button where the console can do what the command does, and else the command to copy.
 import { Action, ChangeButton, withCode } from "./plan.js";
-import { offerMove, offerRestore } from "./slots.js";
+import { LostRestores, offerMove, offerRestore } from "./slots.js";
 import { href, html, inLocalTime, useState } from "./ui.js";
 
 const asSentence = (clause) => `${clause[0].toUpperCase()}${clause.slice(1)}.`;
@@ -9,9 +9,14 @@ const LossPlan = ({ titles, costs }) => html`
   ${titles.map((title) => html`<p>${inLocalTime(title)}.</p>`)}
   ${costs.map((cost) => html`<p class="alert">${asSentence(cost)}</p>`)}`;
 
-function offerDecision({ may, service, step }, verb) {
-  return may("deploy", service) && html`<${ChangeButton} verb=${verb} title="${verb} of ${step.args[3]}" isDangerous
+function offerDecision({ may, service, step }, verb, title = `${verb} of ${step.args[3]}`) {
+  return may("deploy", service) && html`<${ChangeButton} ...${{ verb, title }} isDangerous
     endpoint="/api/losses" build=${() => ({ args: step.args })} effect=${LossPlan} />`;
+}
+
+function offerAcceptance(props) {
+  const [title] = props.step.purpose.match(/^start \S+ empty on another host/) ?? [];
+  return title ? offerDecision(props, "Start empty", title.replace("s", "S")) : offerDecision(props, "Accept the loss");
 }
 
 function offerAction({ may, service, step }, verb, request) {
@@ -21,7 +26,7 @@ function offerAction({ may, service, step }, verb, request) {
 
 /** Each pattern is a whole command, so that no button ignores a flag. All buttons show a plan, and ask. */
 const OFFERS = [
-  [/^swarmd volume accept-loss \S+$/, (props) => offerDecision(props, "Accept the loss")],
+  [/^swarmd volume accept-loss \S+$/, offerAcceptance],
   [/^swarmd volume return \S+ \S+$/, (props) => offerDecision(props, "Return to the data")],
   [/^swarmd volume restore \w\S*$/, ({ swarm, may, step }) => offerRestore(swarm, may, step.args[3])],
   [/^swarmd volume move \w\S*$/, ({ swarm, may, step }) => offerMove(swarm, may, step.args[3])],
@@ -53,9 +58,11 @@ function Step({ swarm, may, stack, step }) {
   const [, offer] = OFFERS.find(([pattern]) => pattern.test(step.command)) ?? [];
   const service = offer && swarm.services.find(({ name }) => name === step.args[3].split(".")[0]);
   const button = service ? offer({ swarm, may, service, step }) : offerActivation({ swarm, may, step });
+  const command = step.command && html`<${Command} text=${step.line} />`;
+  const restores = step.command === "swarmd volume restore --lost" && html`<${LostRestores} ...${{ swarm, may, stack }}>${command}<//>`;
   return html`<div class="step" role="listitem">
     <span>${withCode(inLocalTime(step.text))}${step.command ? ":" : "."}</span>
-    ${button || (step.command && html`<${Command} text=${step.line} />`)}
+    ${button || restores || command}
     ${/^correct the constraint/i.test(step.text) && html`<${FilesLink} ...${{ may, stack }} />`}
     ${step.then && html`<${Steps} ...${{ swarm, may, stack }} steps=${step.then} />`}
   </div>`;

@@ -18,7 +18,7 @@ from swarmd.dispatcher.control.restart import may_run
 from swarmd.dispatcher.control.slots import in_version, new_task
 from swarmd.dispatcher.control.spared import find_successor
 from swarmd.dispatcher.control.step import NOTHING, Step, Wake, earliest, stop_grace
-from swarmd.dispatcher.scheduler.stateful import homes, label_of, old_copies
+from swarmd.dispatcher.scheduler.stateful import homes, label_of, old_copies, slot_of
 from swarmd.model.ids import NodeID
 from swarmd.model.node import Node, NodeState
 from swarmd.model.reason import Cause, Reason
@@ -31,8 +31,8 @@ from swarmd.model.task import Task, TaskState
 from swarmd.ports import Timestamp
 from swarmd.store.data_location import whereabouts
 from swarmd.store.entry import Change, PatchTask, PutNode, PutTask
-from swarmd.store.homes import homes_of, is_down_since_restore
-from swarmd.store.losses import record_loss, record_new_home
+from swarmd.store.homes import homes_of
+from swarmd.store.losses import Slot, find_newest_copy, record_loss, record_new_home
 from swarmd.store.marks import WITH_OLD_COPIES
 from swarmd.store.node_data import add_homes, remove_homes, unmark_old
 from swarmd.store.old_copies import list_old_mounts, list_old_volumes
@@ -223,7 +223,8 @@ def _list_aliases(view: View, node: Node, leases: Leases) -> Iterator[tuple[str,
 def release_homes(view: View, service: Service, now: Timestamp) -> Step:
     """Release the slots that wait for a node which has been down for `swarmd.move-after`.
 
-    If the lease lasts longer than that, the slot waits for the end of the lease.
+    If the lease lasts longer than that, the slot waits for the end of the lease.  A slot with a
+    backup is not released.
     """
     lease = lease_of(view, service)
     if lease is None:
@@ -236,22 +237,23 @@ def release_homes(view: View, service: Service, now: Timestamp) -> Step:
     for task in view.tasks_of(service.id).values():
         if not task.is_wanted or task.node_id:
             continue
+        slot = slot_of(view, task)
         for node in homes(view, task):
             if node.status.state is not NodeState.DOWN:
                 continue
-            if _awaits_restore(view, service, task, node):
+            if _awaits_restore(view, slot, node):
                 continue
             # After a restore, count from the restore: the node may have returned since the backup.
             release_at = max(node.status.leased_at, restored_at) + move_delay
             if release_at > now:
                 wake = earliest(wake, release_at)
             else:
-                label = home_label(service.name, task.slot)
+                label = home_label(*slot)
                 latest_record = changed_nodes.get(node.id, node)
                 changed_nodes[node.id] = remove_homes(view, latest_record, [label], now)
                 updated_homes = (changed_nodes.get(home.id, home) for home in homes(view, task))
                 if not any(label in home.homes for home in updated_homes):
-                    loss_changes += record_loss(view, node, (service.name, task.slot), now)
+                    loss_changes += record_loss(view, node, slot, now)
     reason = Reason(Cause.HOME_LOST, service.name)
     node_changes = (PutNode(record=node) for node in changed_nodes.values())
     changes = tuple(
@@ -260,16 +262,13 @@ def release_homes(view: View, service: Service, now: Timestamp) -> Step:
     return Step(changes=changes, wake_at=wake)
 
 
-def _awaits_restore(view: View, service: Service, task: Task, home: Node) -> bool:
-    """Return whether the slot must wait for its data instead of starting empty.
+def _awaits_restore(view: View, slot: Slot, home: Node) -> bool:
+    """Return whether a slot with `swarmd.move-after` waits for its data instead of starting empty.
 
-    It must if the slot or the swarm is being restored, or if the slot was meant to fail over.
+    It does if it has a backup or a mirror, is being restored, or was meant to fail over.
     """
-    failover = view.failovers().get(home_label(service.name, task.slot))
-    if failover and failover.node_id == home.id:
+    failover = view.failovers().get(home_label(*slot))
+    if find_newest_copy(view, slot) or (failover and failover.node_id == home.id):
         return True
-    restore = view.operations().get(operation_id(service.name, task.slot, Action.RESTORE))
-    backup = view.operations().get(operation_id(service.name, task.slot, Action.BACKUP))
-    if restore and (not restore.has_ended or restore.queued_at > home.status.since):
-        return True
-    return bool(backup and backup.backup and is_down_since_restore(view, home))
+    restore = view.operations().get(operation_id(*slot, Action.RESTORE))
+    return restore is not None and (not restore.has_ended or restore.queued_at > home.status.since)

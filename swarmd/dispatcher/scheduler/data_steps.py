@@ -10,7 +10,7 @@ from collections.abc import Iterator, Sequence
 from swarmd.lib.advice import NextStep
 from swarmd.model.node import Availability, Node, NodeState
 from swarmd.model.node_steps import advise_joining
-from swarmd.model.settings import is_sticky
+from swarmd.model.settings import STICKY, is_sticky
 from swarmd.model.storage.slot_volumes import LeftCopy, SlotVolumes
 from swarmd.store.find import refer_to_node
 from swarmd.store.view import View
@@ -21,6 +21,25 @@ def advise_accepting(
 ) -> NextStep:
     """The step that accepts the loss of a slot's data."""
     return NextStep(purpose, ("swarmd", "volume", "accept-loss", subject), cost, loses_data=True)
+
+
+def advise_starting_empty(subject: str, host: str) -> NextStep:
+    """The step that starts a slot without the data on its home, which is down."""
+    return advise_accepting(
+        subject,
+        f"start {subject} empty on another host, if {host} is lost for good",
+        f"its data stays on {host}, and so does its task if that host is only cut off",
+    )
+
+
+def advise_unbinding(service: str) -> NextStep:
+    """The step for a service that stays with a volume which it can do without."""
+    return NextStep(
+        f"let {service} always start on any host, if its volume is only a cache",
+        ("swarmd", "service", "update", "--detach", "--label-add", f"{STICKY}=no", service),
+        "it starts there empty; put the label into its file too",
+        loses_data=True,
+    )
 
 
 def advise_taking_mirror(subject: str, cost: str) -> NextStep:

@@ -9,6 +9,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from itertools import accumulate
 
 from swarmd.health.problem import Problem
+from swarmd.lib.advice import Advice
 from swarmd.lib.golang import duration_text
 from swarmd.lib.printable import one_line
 from swarmd.model.receiver import Incident, Notice, Receiver, Severity
@@ -38,7 +39,16 @@ _KINDS: Mapping[Severity | None, MessageKind] = {
 def alert(problem: Problem, effects: Sequence[Problem], since: Timestamp) -> Notice:
     """Return the notice that an incident has begun."""
     lines = [*filter(None, [str(problem.advice)]), f"Next: {problem.command}"]
-    lines += (f"Because of it: {effect.title}" for effect in effects[:_MAX_EFFECTS])
+    named_commands = {step.command for step in problem.steps}
+    for effect in effects[:_MAX_EFFECTS]:
+        lines.append(f"Because of it: {effect.title}")
+        steps = [step for step in effect.steps if step.args and step.command not in named_commands]
+        advice = str(Advice(effect.cause, steps))
+        if steps and len("".join((*lines, advice)).encode()) <= _NOTICE_BYTES:
+            lines.append(advice)
+            named_commands.update(step.command for step in steps)
+        elif steps:
+            lines.append("`swarmd status --all` has its next steps")
     if more := effects[_MAX_EFFECTS:]:
         lines.append(f"`swarmd status` lists {len(more)} more effects")
     return Notice(

@@ -30,6 +30,9 @@ class LostWrites(Record, frozen=True, kw_only=True):
     fenced_at: Timestamp
     #: whether a user has asked for the restore
     is_manual: bool = False
+    #: whether a user has let the slot start empty, so that `volumes` have all its earlier data; from
+    #: `features.LEVEL_0_7` on
+    has_started_empty: bool = False
 
 
 class Failover(SlotRecord, frozen=True, kw_only=True):

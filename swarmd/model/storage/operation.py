@@ -240,6 +240,9 @@ class Operation(Record, frozen=True, kw_only=True):
     #: for a restore, the `SavedHome.old_copies` that it takes on its node; from
     #: `features.REDO_LEVEL` on
     old_copies: Labels = NO_LABELS
+    #: for a restore, whether it reads no copy, because a user has given up the data of a home that
+    #: is down; from `features.LEVEL_0_7` on
+    starts_empty: bool = False
 
     @property
     def is_undo(self) -> bool:
@@ -253,8 +256,12 @@ class Operation(Record, frozen=True, kw_only=True):
 
     @property
     def stays_on_node(self) -> bool:
-        """Whether it saves data in its node's pool, or restores what its node has saved."""
-        return self.action is Action.SNAPSHOT or bool(self.snapshot or self.old_copies)
+        """Whether it needs neither a repository nor another node.
+
+        It saves data in its node's pool, restores what its node has saved, or starts a slot empty.
+        """
+        is_local_restore = bool(self.snapshot or self.old_copies) or self.starts_empty
+        return self.action is Action.SNAPSHOT or is_local_restore
 
     @property
     def reads_mirror(self) -> bool:
@@ -297,6 +304,8 @@ class Operation(Record, frozen=True, kw_only=True):
         """The operation's name in messages, such as `trial restore of db.1`."""
         if self.is_check_only:
             return f"backup check of {self.subject}"
+        if self.starts_empty:
+            return f"empty start of {self.subject}"
         what = "trial restore" if self.action is Action.TRIAL else self.action
         return f"{what} of {self.subject}"
 

@@ -35,6 +35,8 @@ Protection: TypeAlias = Mapping[str, _Labels]
 
 #: The value of `PROTECTED` for a service that the protection of its stack leaves out.
 NO_POLICY = "none"
+#: The entry of `Status.exposures` for a swarm without a repository.
+NO_BACKUP = "There is no backup, and a mirror copies a mistake at once: add --backup-to LOCATION."
 #: The label that names those settings of a service that come from the protection, not from its
 #: file.
 _ADDED_LABEL = "io.swarmd.protected.added"
@@ -185,6 +187,8 @@ class Options(_Message, frozen=True, kw_only=True):
     #: whether the plan is only shown.  The request then fails if the hosts do not answer within
     #: seconds, and the repository is not contacted
     is_dry_run: bool = False
+    #: whether the client carries out `Plan.pool_moves`, which a client of 0.6 does not know
+    fills_pools: bool = False
 
 
 class NewPool(_Message, frozen=True, kw_only=True):
@@ -241,6 +245,8 @@ class Plan(_Message, frozen=True, kw_only=True):
     #: slot → node
     moves: Mapping[str, str] = {}
     settings: Settings = Settings()
+    #: the slots without a mirror whose data is to move into the pool of its node
+    pool_moves: Sequence[str] = ()
     #: the slots whose last backup, if any, may be of other data or long ago
     backups: Sequence[str] = ()
 
@@ -254,6 +260,9 @@ class HomeStatus(_Message, frozen=True, kw_only=True):
     node: str = ""
     has_mirror: bool = False
     has_backup: bool = False
+    #: whether its node has reported a pool that can take data, and that the data is in it
+    has_pool: bool = False
+    is_in_pool: bool = False
     #: what its first copies wait for; empty once they are made
     waits_for: str = ""
     #: whether a node is doing the work that `waits_for` names

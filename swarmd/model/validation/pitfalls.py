@@ -85,8 +85,8 @@ def _warn_of_backups(spec: ServiceSpec) -> Iterator[str]:
         )
     if labels.get(settings.BACKUP) and settings.move_after(labels):
         yield (
-            f"label {settings.MOVE_AFTER} starts the service empty on another node, although it has "
-            f"backups: add {FAILOVER_MAX_LOSS} to restore the last one instead"
+            f"label {settings.MOVE_AFTER} does not move a service that has a backup, which waits "
+            f"for a restore: add {FAILOVER_MAX_LOSS} to restore the last one automatically"
         )
     yield from describe_unsaved_mounts(spec)
 

@@ -60,6 +60,8 @@ log = logging.getLogger(__name__)
 
 _INSPECT_INTERVAL_S: Seconds = 5.0
 _RETRY_INTERVAL_S: Seconds = 5.0
+#: The pool's volumes are listed this often, and also after each operation and each start of a task.
+_LISTING_INTERVAL_S: Seconds = 60.0
 #: If a move's copy takes longer than this, another one follows before the slot stops.
 _SHORT_COPY_S: Seconds = 5.0
 _MAX_COPIES = 3
@@ -99,6 +101,9 @@ class MirrorKeeper:
         #: see `SessionMessage.saves`
         self.saves: Sequence[str] | None = None
         self._info: PoolInfo | None = None
+        self._pooled_volumes: tuple[tuple[str, ...], ...] | None = None
+        self._is_listing_wanted = False
+        self._next_listing_at: Seconds = 0.0
         self._reverts = RevertCheck(ports, ask_leader)
         self._sender = SnapshotSender(
             ports, lambda: (*(self._mirrors or ()), *self._operations), self._reverts
@@ -131,7 +136,18 @@ class MirrorKeeper:
         if has_changed:
             self._wakeup.ring()
             self._session_changed.notify()
+            self.on_volumes_changed()
+
+    def set_listing(self, *, is_wanted: bool) -> None:
+        """Store whether the leader wants to know which volumes are in the pool."""
+        if is_wanted and not self._is_listing_wanted:
             self._cleanup_wakeup.ring()
+        self._is_listing_wanted = is_wanted
+
+    def on_volumes_changed(self) -> None:
+        """Look at the pool again at once, because volumes may have entered or left it."""
+        self._next_listing_at = 0.0
+        self._cleanup_wakeup.ring()
 
     def on_engine(self) -> None:
         """Allow the pool to be mounted again, now that the engine is reachable.
@@ -165,7 +181,12 @@ class MirrorKeeper:
 
     def add_facts(self, facts: NodeFacts) -> NodeFacts:
         """Return the node's facts with the state of its pool added."""
-        return replace(facts, pool=self.pool_state, pool_failure=self._health.failure)
+        return replace(
+            facts,
+            pool=self.pool_state,
+            pool_failure=self._health.failure,
+            pooled_volumes=self._pooled_volumes,
+        )
 
     def _find_used_pool(self) -> str:
         is_source = any(
@@ -191,7 +212,7 @@ class MirrorKeeper:
             await self._sender.serve(connection, self._node_id)
 
     async def run(self, on_pool_change: Callable[[], None]) -> None:
-        """Run the mirrors until cancelled.  Calls `on_pool_change` when `pool_state` changes."""
+        """Run the mirrors until cancelled.  Calls `on_pool_change` when its facts change."""
         # The task that runs each mirror's rounds, by the mirror's id and its `run` id.
         rounds: dict[tuple[str, str], asyncio.Task[None]] = {}
         standby_images: dict[str, tuple[StandbyImages, asyncio.Task[None]]] = {}
@@ -273,7 +294,7 @@ class MirrorKeeper:
     async def _watch_pool(self, on_change: Callable[[], None]) -> None:
         engine_root = last_error = ""
         while self._ports.pool:
-            previous_state = self.pool_state
+            previous_facts = self.pool_state, self._pooled_volumes
             try:
                 engine_root = engine_root or (await self._ports.engine.info()).root_dir
                 self._info = await self._ports.pool.inspect(engine_root)
@@ -282,20 +303,28 @@ class MirrorKeeper:
                 if self._info and self._info.problem and may_mount:
                     await self._ports.pool.mount(self._info.path)
                     self._info = await self._ports.pool.inspect(engine_root)
-                if self._info and not self._info.problem and self._mirrors is not None:
+                if self._info and not self._info.problem:
                     pool = LocalPool(self._ports, self._ports.pool, self._info)
-                    for mirror in self._list_outgoing_mirrors():
-                        await self._reverts.find_conflict(pool, mirror)
-                    await self._clean_up(pool)
+                    if self._mirrors is not None:
+                        for mirror in self._list_outgoing_mirrors():
+                            await self._reverts.find_conflict(pool, mirror)
+                        await self._clean_up(pool)
+                    await self._list_pooled_volumes(pool)
             except (SwarmError, OSError) as error:
                 if self._info and str(error) != last_error:
                     log.warning("could not mount or tidy the pool", extra={"reason": str(error)})
                 last_error = str(error)
             else:
                 last_error = ""
-            if self.pool_state is not previous_state:
+            if (self.pool_state, self._pooled_volumes) != previous_facts:
                 on_change()
             await self._cleanup_wakeup.wait(_INSPECT_INTERVAL_S)
+
+    async def _list_pooled_volumes(self, pool: LocalPool) -> None:
+        now = self._ports.clock.monotonic()
+        if self._is_listing_wanted and now >= self._next_listing_at:
+            self._next_listing_at = now + _LISTING_INTERVAL_S
+            self._pooled_volumes = await pool.group_volumes()
 
     def _get_lock(self, subject: str) -> asyncio.Lock:
         return self._receiving.setdefault(subject, asyncio.Lock())

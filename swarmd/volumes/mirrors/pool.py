@@ -184,6 +184,15 @@ class LocalPool:
                 raise OutsidePoolError(f"volume {other.name} of another service is among them")
         return tree
 
+    async def group_volumes(self) -> tuple[tuple[str, ...], ...]:
+        """Return the names of the volumes in the pool, grouped by their trees."""
+        names_by_tree: dict[Tree, list[str]] = {}
+        if await self.port.list_names(f"{self.path}/{LIVE}"):
+            for volume in await self._engine.list_volumes():
+                if tree := find_own_tree(volume):
+                    names_by_tree.setdefault(tree, []).append(volume.name)
+        return tuple(sorted(tuple(sorted(names)) for names in names_by_tree.values()))
+
     async def place(
         self, operation: Operation, incoming: Mapping[str, Volume], snapshot: Snapshot | None = None
     ) -> list[str]:

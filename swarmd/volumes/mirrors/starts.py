@@ -1,4 +1,4 @@
-"""Copies a mirrored slot's small volumes into the pool before a task starts with them.
+"""Copies a pooled slot's small volumes into the pool before a task starts with them.
 
 A *slot* is one replica of a service, and the *pool* is the btrfs file system for mirrored volumes.
 Volumes that are outside the pool normally enter it by a move, which stops the slot.  For a new
@@ -18,12 +18,13 @@ from swarmd.model.settings import mirror_interval
 from swarmd.model.storage.folders import STORE_SUFFIX, is_folder_volume
 from swarmd.model.storage.homes import volumes_of
 from swarmd.model.storage.mirror import Mirror
+from swarmd.model.storage.protection import is_protected
 from swarmd.model.storage.stamps import Condition
 from swarmd.model.storage.volumes import home_slot
 from swarmd.ports import Seconds, Volume
 from swarmd.ports.bundle import Ports
 from swarmd.volumes.mirrors.keeper import MirrorKeeper
-from swarmd.volumes.mirrors.pool import LocalPool, describe_removed_volumes
+from swarmd.volumes.mirrors.pool import LocalPool, describe_removed_volumes, find_own_tree
 
 log = logging.getLogger(__name__)
 
@@ -64,8 +65,10 @@ class TaskStarts:
             conditions = {copy.condition for copy in local.task.copies}
             if mirror and (not conditions or Condition.NEW in conditions):
                 await self._check_volumes(local, mirror)
-            if mirror and not self._keeper.is_busy(subject):
+            is_pooled = mirror is not None or await self._joins_tree(local, subject)
+            if is_pooled and not self._keeper.is_busy(subject):
                 await self._adopt(local, subject)
+            self._keeper.on_volumes_changed()
             await self._copy_ownership(local)
             self._starting[local.task.id] += 1
         try:
@@ -77,6 +80,13 @@ class TaskStarts:
         if mirror_interval(local.spec.labels):
             return await self._keeper.detect_pool()
         return bool(self._keeper.pool_state)
+
+    async def _joins_tree(self, local: Local, subject: str) -> bool:
+        """Return whether the slot is protected and has volumes in the pool, which new ones join."""
+        if not is_protected(local.spec.labels):
+            return False
+        trees = map(find_own_tree, await self._ports.engine.list_volumes())
+        return any(tree and tree.subject == subject for tree in trees)
 
     async def _check_volumes(self, local: Local, mirror: Mirror) -> None:
         """Fail the start if the engine has made an empty volume in place of a removed one."""

@@ -7,7 +7,8 @@ mirror.  This module only makes the plan.  Its terms are:
     unit     one or more homes that will be kept on one node and mirrored together, so that each
              copy has all their data from the same moment
     pool     a node's btrfs file system for mirrored data, either on a device or in a file on the
-             node's own disk; both ends of a mirror need one
+             node's own disk; both ends of a mirror need one.  A unit without a mirror gets one for
+             its snapshots, with which backups and releases stop nothing
     policy   the settings that a service is to have: backup, mirror and fail-over
 
 `options.pool_bytes` is the size of new pool files.  None lets the plan choose, and 0 forbids them.
@@ -18,9 +19,10 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from swarmd.errors import PreconditionError
+from swarmd.lib.advice import Advice
 from swarmd.lib.golang import size_text
 from swarmd.lib.printable import quote_word
-from swarmd.model.features import POOL_GROWTH_LEVEL
+from swarmd.model.features import LEVEL_0_7, POOL_GROWTH_LEVEL
 from swarmd.model.ids import NodeID
 from swarmd.model.node import Node
 from swarmd.model.settings import BACKUP, home_label
@@ -33,14 +35,16 @@ from swarmd.model.storage.pool_growth import (
     count_reserve,
 )
 from swarmd.model.storage.protection import NewPool, Options, Plan, Settings, format_policy
-from swarmd.model.storage.volumes import FAILOVER_MAX_LOSS, MIRROR
+from swarmd.model.storage.volumes import FAILOVER_MAX_LOSS, MIRROR, SHARED_HOME
 from swarmd.ports.pool import PoolInfo
+from swarmd.store.entry import level_of
 from swarmd.store.find import refer_to_node
 from swarmd.store.losses import find_last_backup
 from swarmd.store.view import View
 from swarmd.volumes.hosts import HostFacts
 from swarmd.volumes.local import SPARE_BYTES
-from swarmd.volumes.lookups import has_enough_managers, name_of
+from swarmd.volumes.lookups import has_enough_managers, is_in_pool, name_of
+from swarmd.volumes.pins import advise_on_pinned_mirror
 from swarmd.volumes.protection.homes import (
     Home,
     can_join,
@@ -50,7 +54,7 @@ from swarmd.volumes.protection.homes import (
     name_homes,
 )
 from swarmd.volumes.repository import location_of
-from swarmd.volumes.requests import backup_mode
+from swarmd.volumes.requests import backup_mode, needs_snapshots
 from swarmd.volumes.slots import assume_moved, refusal
 
 _GIB = 1 << 30
@@ -77,11 +81,24 @@ class _Unit(NamedTuple):
 
     homes: Sequence[Home]
     node: Node
-    #: The nodes that are to have a pool for the unit, beginning with its own node.  It is empty if
-    #: the unit gets no mirror.
+    #: The nodes that are to have a pool for the unit, beginning with its own node.  A unit without a
+    #: mirror has only that node, or none.
     pool_nodes: Sequence[Node]
     #: why the unit cannot be placed; empty if it can
     problem: str = ""
+    #: why a unit without a mirror cannot have the pool that it should have
+    pool_obstacle: str = ""
+
+    @property
+    def has_mirror(self) -> bool:
+        """Whether a second node is to keep a copy."""
+        return len(self.pool_nodes) > 1
+
+    @property
+    def is_in_pool(self) -> bool:
+        """Whether all its data is together in the pool of its node already."""
+        volumes = [name for home in self.homes for name in home.volumes]
+        return not _list_moved(self) and is_in_pool(self.node, volumes)
 
     @property
     def is_merged(self) -> bool:
@@ -104,7 +121,12 @@ class Planner:
     def plan(self, homes: Sequence[Home]) -> Plan:
         """Return the plan that protects these homes.  Raises PreconditionError, with the remedy."""
         units = list(self._form_units(homes))
-        if not (self._location or any(unit.pool_nodes for unit in units)):
+        if not (self._location or any(unit.has_mirror for unit in units)):
+            if pin := next(filter(None, map(self._advise_on_pin, units)), None):
+                raise PreconditionError(
+                    f"no second host can keep a copy of {self._stack}, because {pin.cause}. For "
+                    "backups alone, name a place with --backup-to"
+                ).with_steps(*pin.steps)
             raise PreconditionError(
                 f"no second host can keep a copy of {self._stack}: add one with `swarmd node add`, "
                 "or name a place for backups with --backup-to"
@@ -119,16 +141,18 @@ class Planner:
         pools.sort(key=lambda pool: pool.hostname)
         creates_repository = bool(self._location) and not location_of(self._view)
         lines = list(_describe_repository(self._location)) if creates_repository else []
-        lines += _describe_pools(pools)
+        lines += _describe_pools(pools, has_mirror=any(unit.has_mirror for unit in units))
         costs = [cost for unit in units for cost in self._describe_costs(unit)]
         costs += _describe_pool_costs(pools)
         return Plan(
             lines=[*lines, *(line for unit in units for line in self._describe(unit))],
             costs=costs,
+            gaps=[gap for unit in units for gap in self._describe_gaps(unit)],
             creates_repository=creates_repository,
             pools=pools,
             moves={home.subject: unit.node.id for unit in units for home in _list_moved(unit)},
             settings=self._collect_settings(units),
+            pool_moves=[unit.homes[0].subject for unit in units if len(unit.pool_nodes) == 1],
             backups=[unit.homes[0].subject for unit in units if self._needs_backup(unit)],
         )
 
@@ -169,7 +193,7 @@ class Planner:
                 else []
             )
         if not others:
-            return _Unit(homes, node, ())
+            return self._place_without_mirror(_Unit(homes, node, ()))
         size = self._count_new_bytes(homes)
         # Nodes that need no new pool file come first.
         others.sort(key=lambda other: not self._has_pool_or_device(other))
@@ -179,6 +203,42 @@ class Planner:
         if not (problem or nodes_with_room):
             problem = self._check_room(others[0], size, 0)
         return _Unit(homes, node, [node, *nodes_with_room][:_POOLS_PER_UNIT], problem)
+
+    def _place_without_mirror(self, unit: _Unit) -> _Unit:
+        """Give the unit a pool on its own node if backups would stop it, and the node can have one."""
+        if unit.is_in_pool or not self._wants_snapshots(unit):
+            return unit
+        arriving_bytes = self._measure(_list_moved(unit))
+        if obstacle := self._check_room(unit.node, self._measure(unit.homes), arriving_bytes):
+            return unit._replace(pool_obstacle=obstacle)
+        return unit._replace(pool_nodes=[unit.node])
+
+    def _wants_snapshots(self, unit: _Unit) -> bool:
+        """Return whether a unit without a mirror should move into a pool.
+
+        Replicas with a home each stop in turn, so their service stays up without one.  A swarm's
+        only host gets a new pool only on request.
+        """
+        view = self._view
+        options = self._options
+        owner = unit.homes[0].owner
+        level = min(level_of(view.cluster), unit.node.feature_level)
+        if not (self._location and options.fills_pools and level >= LEVEL_0_7):
+            return False
+        if SHARED_HOME not in view.bound_spec(owner).labels or not needs_snapshots(view, owner):
+            return False
+        if options.pool_bytes is not None:
+            return options.pool_bytes > 0 or unit.node.id in options.devices
+        return len(view.nodes()) > 1 or self._has_pool_or_device(unit.node)
+
+    def _advise_on_pin(self, unit: _Unit) -> Advice | None:
+        """Name the constraint because of which the unit gets no mirror, if there is one."""
+        pins = (
+            advise_on_pinned_mirror(self._view, home.owner, home.slot, home.node, self._stack)
+            for home in unit.homes
+            if SHARED_HOME in self._view.bound_spec(home.owner).labels
+        )
+        return None if unit.has_mirror else next(filter(None, pins), None)
 
     def _has_pool_or_device(self, node: Node) -> bool:
         """Return whether the node has a pool already, or the user has named a device for a new one.
@@ -287,7 +347,7 @@ class Planner:
 
     def _choose_policy(self, unit: _Unit) -> set[str]:
         policy = {BACKUP} if self._location else set[str]()
-        if unit.pool_nodes:
+        if unit.has_mirror:
             policy.add(MIRROR)
             if has_enough_managers(self._view) and not unit.homes[0].obstacles:
                 policy.add(FAILOVER_MAX_LOSS)
@@ -331,6 +391,11 @@ class Planner:
         if unit.is_merged:
             yield f"Keep {title} together, so that each copy has their data of one moment."
         size = size_text(self._measure(unit.homes))
+        if len(unit.pool_nodes) == 1:
+            yield (
+                f"Move the data of {title} ({size}) into the pool of {node}, so that backups and "
+                "releases take a snapshot, and stop nothing."
+            )
         steps = {
             MIRROR: f"Mirror the data of {title} ({size}) from {node} to a second host.",
             FAILOVER_MAX_LOSS: f"Start {title} on that mirror if {node} dies.",
@@ -343,15 +408,29 @@ class Planner:
         title = name_homes(self._view, unit.homes)
         policy = self._choose_policy(unit)
         labels = self._view.spec(unit.homes[0].owner).labels
-        if unit.pool_nodes and (unit.is_merged or not self._is_mirrored(unit.homes[0])):
+        is_pooled = unit.is_in_pool or (not unit.is_merged and self._is_mirrored(unit.homes[0]))
+        if unit.pool_nodes and not is_pooled:
             how_often = "for each move, and once more" if _list_moved(unit) else "once,"
             yield f"There is a short stop of {title} {how_often} as the data enters the pool."
         # The costs of a fail-over are named only if this plan adds it, and the service has none yet.
         if FAILOVER_MAX_LOSS in policy - labels.keys():
             yield f"{describe_failover_cost(title)}."
-        is_stopped = backup_mode(self._view, unit.homes[0].owner) is Mode.STOPPED
-        if self._needs_backup(unit) and MIRROR not in policy and is_stopped:
-            yield f"Without a mirror, each backup stops {title} while it copies: daily, and before each new image."
+        owner = unit.homes[0].owner
+        has_snapshots = (unit.pool_nodes or is_pooled) and needs_snapshots(self._view, owner)
+        is_stopped = backup_mode(self._view, owner) is Mode.STOPPED and not has_snapshots
+        if is_stopped and MIRROR not in policy and (self._needs_backup(unit) or unit.pool_obstacle):
+            yield (
+                f"Without a mirror, each backup stops {title} while it copies: daily, and before a "
+                "new image of any service of the stack."
+            )
+        if unit.pool_obstacle:
+            yield f"A pool would end the stops of {title}, but {unit.pool_obstacle}."
+
+    def _describe_gaps(self, unit: _Unit) -> Iterator[str]:
+        if pin := self._advise_on_pin(unit):
+            title = name_homes(self._view, unit.homes)
+            cause = f"There is no mirror and no fail-over of {title}, because {pin.cause}"
+            yield f"{Advice(cause, pin.steps)}."
 
 
 def _list_moved(unit: _Unit) -> list[Home]:
@@ -376,19 +455,20 @@ def _describe_pool_costs(pools: Sequence[NewPool]) -> Iterator[str]:
         yield "A file of a fixed size takes all of it now, and grows only by `swarmd volume pool grow`."
     if files:
         yield (
-            "A database's commits take about three times as long in a file as on a disk of its own, "
+            "A database makes about half as many commits a second in a file as on a disk of its own, "
             "which `swarmd protect --pool-device HOST=DEVICE` sets up."
         )
 
 
-def _describe_pools(pools: Sequence[NewPool]) -> Iterator[str]:
+def _describe_pools(pools: Sequence[NewPool], *, has_mirror: bool) -> Iterator[str]:
+    purpose = "mirrored data" if has_mirror else "snapshots"
     files = [
         f"{pool.hostname} ({size_text(pool.size_bytes)})" if pool.size_bytes else pool.hostname
         for pool in pools
         if not pool.device
     ]
     if files:
-        yield f"Make a pool for mirrored data in a new file on {join_words(files)}."
+        yield f"Make a pool for {purpose} in a new file on {join_words(files)}."
     for pool in pools:
         if pool.device:
-            yield f"Format {pool.device} of {pool.hostname} as its pool for mirrored data."
+            yield f"Format {pool.device} of {pool.hostname} as its pool for {purpose}."

@@ -13,25 +13,32 @@ from msgspec.structs import replace
 
 from swarmd.dispatcher.scheduler.lost_data import RESTORE_LOST
 from swarmd.dispatcher.scheduler.reverted_data import advise_on_mirror_conflict
-from swarmd.lib.advice import NextStep
+from swarmd.lib.advice import Advice, NextStep
 from swarmd.lib.golang import duration_text
 from swarmd.model.deployment.project import short_name
-from swarmd.model.node import Node, Role
+from swarmd.model.node import Node, PoolState, Role
 from swarmd.model.routing.routes import routes_of
 from swarmd.model.settings import BACKUP, FLOATING_ADDRESS, home_label
 from swarmd.model.spec import SECOND, ServiceSpec
 from swarmd.model.storage.coverage import list_data_mounts, list_uncopied_mounts
 from swarmd.model.storage.mirror import Mirror
 from swarmd.model.storage.operation import Action, Operation, Phase, operation_id
-from swarmd.model.storage.protection import HomeStatus, Status, is_protected
+from swarmd.model.storage.protection import NO_BACKUP, HomeStatus, Status, is_protected
 from swarmd.model.storage.volumes import FAILOVER_MAX_LOSS, MIRROR, SHARED_HOME
 from swarmd.model.storage.writers import is_system_path
 from swarmd.ports import Timestamp
 from swarmd.store.marks import MANAGING
 from swarmd.store.view import View
 from swarmd.volumes.former_names import is_readable
-from swarmd.volumes.lookups import absence, describe_idle_pool, has_enough_managers, name_of
+from swarmd.volumes.lookups import (
+    absence,
+    describe_idle_pool,
+    has_enough_managers,
+    is_in_pool,
+    name_of,
+)
 from swarmd.volumes.mirrors.plan import find_move_into_pool
+from swarmd.volumes.pins import advise_on_pinned_mirror
 from swarmd.volumes.protection.homes import Home, join_words, list_homes, list_services, name_homes
 from swarmd.volumes.recovery import (
     Disaster,
@@ -42,6 +49,7 @@ from swarmd.volumes.recovery import (
     list_unsaved_images,
 )
 from swarmd.volumes.repository import last_good, location_of
+from swarmd.volumes.requests import needs_snapshots
 from swarmd.volumes.slots import has_new_home, list_read_only_volumes
 from swarmd.volumes.status import drop_followed_advice
 
@@ -82,7 +90,7 @@ def assess(view: View, stack: str, now: Timestamp) -> Status:
     ]
     exposures: list[str] = []
     for home, state in zip(homes, states, strict=True):
-        exposures += _list_home_exposures(view, home, state)
+        exposures += _list_home_exposures(view, stack, home, state)
     exposures += _list_project_exposures(view, specs, homes)
     details = [text for forecasts in by_home for text in _list_details(view, forecasts)]
     if any(forecasts.rebuild.copy for forecasts in by_home) and lacks_last_deployment(view, stack):
@@ -130,6 +138,8 @@ def _assess_home(view: View, home: Home, forecasts: _Forecasts, now: Timestamp) 
         node=home.node.id,
         has_mirror=bool(copy and set(home.volumes) <= set(copy.volumes)),
         has_backup=bool(backup and set(home.volumes) <= {*backup.filled, *backup.empty}),
+        has_pool=home.node.pool is PoolState.READY,
+        is_in_pool=is_in_pool(home.node, home.volumes),
         failure=next((recovery.risk for recovery in broken), ""),
     )
     if reason := absence(home.node):
@@ -255,7 +265,7 @@ def _describe_recovery(title: str, recovery: Recovery) -> str:
     return text
 
 
-def _list_home_exposures(view: View, home: Home, state: HomeStatus) -> Iterator[str]:
+def _list_home_exposures(view: View, stack: str, home: Home, state: HomeStatus) -> Iterator[str]:
     labels = view.spec(home.owner).labels
     backup = view.operations().get(operation_id(home.owner.name, home.slot, Action.BACKUP))
     if backup and backup.failure:
@@ -263,6 +273,18 @@ def _list_home_exposures(view: View, home: Home, state: HomeStatus) -> Iterator[
         yield f"The last backup of {state.title} has failed: {failure.rstrip('.')}."
     for name in list_read_only_volumes(view, home.owner):
         yield f"Volume {name} has no copy, because it is only mounted read-only."
+    is_shared = SHARED_HOME in view.bound_spec(home.owner).labels
+    if is_shared and (
+        pin := advise_on_pinned_mirror(view, home.owner, home.slot, home.node, stack)
+    ):
+        cause = f"There is no mirror and no fail-over of {state.title}, because {pin.cause}"
+        yield f"{Advice(cause, pin.steps)}."
+        if labels.get(BACKUP) and needs_snapshots(view, home.owner) and not state.is_in_pool:
+            yield (
+                f"Each backup and each release stops {state.title}, until `swarmd protect` moves its "
+                "data into a pool."
+            )
+        return
     if labels.get(MIRROR) and _lacks_second_host(view, home):
         reason = describe_idle_pool(view, home.node) or (
             f"no other host that could run it is up: add hosts with `swarmd node add`, {_RERUN_ADVICE}"
@@ -281,7 +303,7 @@ def _list_failover_exposures(view: View, home: Home, state: HomeStatus) -> Itera
     if len(view.nodes()) == 1:
         yield f"There is only one host: add two with `swarmd node add`, {_RERUN_ADVICE}."
     elif not home.spares:
-        yield f"No other host can run {state.title}: check constraints and `up --node`, {_RERUN_ADVICE}."
+        yield f"No other host can run {state.title} now: check their state and room, {_RERUN_ADVICE}."
     elif home.obstacles:
         yield f"There is no fail-over of {state.title}, because {home.obstacles[0]}."
     elif not has_enough_managers(view):
@@ -297,7 +319,7 @@ def _list_project_exposures(
     view: View, specs: Sequence[ServiceSpec], homes: Sequence[Home]
 ) -> Iterator[str]:
     if not location_of(view):
-        yield "There is no backup, and a mirror copies a mistake at once: add --backup-to LOCATION."
+        yield NO_BACKUP
     elif location_of(view).startswith("/"):
         yield f"The backups outlive a host only if {location_of(view)} is another machine's disk."
     if len(homes) > 1:

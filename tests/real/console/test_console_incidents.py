@@ -10,7 +10,7 @@ from swarmd.health.problem import Problem, Topic
 from swarmd.lib.advice import NextStep
 from swarmd.model.cluster import HOUR
 from swarmd.model.names import NAMESPACE_LABEL
-from swarmd.model.node import Availability
+from swarmd.model.node import Availability, NodeState
 from swarmd.model.settings import home_label
 from swarmd.model.storage.loss import Loss
 from swarmd.model.storage.mirror import Mirror, MirrorCopy
@@ -180,6 +180,31 @@ def test_a_problems_steps_are_buttons_that_ask_or_commands_to_copy(
     expect(page.get_by_role("list", name="Next steps").get_by_role("listitem")).to_contain_text(
         ["Start h9 again.", "swarmd volume restore --lostCopy", "Return to the data"]
     )
+
+
+def test_a_dead_host_has_buttons_to_restore_and_to_start_empty(
+    swarm: Simulated, page: Page
+) -> None:
+    swarm.run(backed_up(swarm.api))
+    now = swarm.cluster.now
+    swarm.saved["db.1"] = [good(now - 30 * HOUR)]
+    saved = operation(Action.BACKUP, Phase.DONE, now, backup=good(now - 30 * HOUR))
+    (home,) = homes_of(swarm.cluster.view(), home_label("db", 1))
+    dead = replace(home, status=replace(home.status, state=NodeState.DOWN, since=now))
+    swarm.run(swarm.cluster.commit(saved, PutNode(record=dead), PutNode(record=worker("n2"))))
+    swarm.run(swarm.cluster.settle())
+    incident = page.get_by_role("article").filter(has_text="host-n1 is down")
+    expect(incident.get_by_role("button")).to_have_text(
+        ["Restore db.1", "Start empty", "Start empty"]
+    )
+    incident.get_by_role("button", name="Start empty").last.click()
+    expect(page.get_by_role("dialog")).to_contain_text("Start db.2 empty on another host")
+    confirm(page, "Its data stays on host-n1", "Start empty")
+    press(page, "Restore db.1")
+    press(page, "Show plan")
+    confirm(page, "If it returns first, the restore is given up.", "Restore")
+    operations = swarm.cluster.view().open_operations().values()
+    assert {one.subject: one.starts_empty for one in operations} == {"db.1": False, "db.2": True}
 
 
 def test_a_drained_home_is_activated_from_its_problem(swarm: Simulated, page: Page) -> None:

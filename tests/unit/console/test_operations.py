@@ -5,9 +5,10 @@ from types import SimpleNamespace
 import pytest
 from msgspec.structs import replace
 
-from swarmd.model.node import NodeState
+from swarmd.model.node import NodeState, PoolState
+from swarmd.model.storage.mirror import Mirror, MirrorCopy
 from swarmd.model.storage.operation import Action, Phase
-from swarmd.store.entry import PutNode
+from swarmd.store.entry import PutMirror, PutNode
 from tests.unit.api.backed_up import backed_up, good, operation
 from tests.unit.api.fake_cluster import worker
 from tests.unit.console.helpers.access import logged_in
@@ -105,3 +106,17 @@ async def test_neither_an_operator_nor_another_stacks_user_touches_the_data(
             assert await other.status(f"/api/slots/{step}", change) in (403, 404)
         assert await other.status(f"/api/cancel/{step}", {"id": move.record.run}) in (403, 409)
     assert list(daemon.cluster.view().open_operations()) == [move.record.id]
+
+
+async def test_the_mirror_of_a_lost_home_is_restored(daemon: Daemon, page: Page) -> None:
+    node = daemon.cluster.view().node("n2")
+    pooled = replace(node, description=replace(node.description, pool=PoolState.READY))
+    copy = MirrorCopy(node_id="n2", at=daemon.cluster.now, volumes=("data-1",))
+    mirror = Mirror(service="db", slot=1, run="r", source="n1", target="n2", copy=copy)
+    await daemon.cluster.commit(PutNode(record=pooled), PutMirror(record=mirror))
+    await take_down(daemon, "n1")
+    change = RESTORE | {"backup": "mirror"}
+    assert (await page.ok("/api/slots/plan", change))["backup"]["Time"]
+    await page.ok("/api/slots/apply", await plan(page, change))
+    (queued,) = daemon.cluster.view().open_operations().values()
+    assert (queued.node_id, queued.reads_mirror, queued.is_for_lost_home) == ("n2", True, True)

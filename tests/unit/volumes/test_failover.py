@@ -209,7 +209,7 @@ def test_a_slot_waits_while_its_failover_is_off_or_it_is_scaled_away(story: Stor
     removal = f"{UPDATE} --label-rm swarmd.failover-max-loss"
     assert "remove both" in story.user.refused(story.scene.managers[0], f"{removal} db")
     story.run(f"{removal} --label-rm swarmd.move-after db")
-    story.check_waits(60, "db.1 waits for the node with the data")
+    story.check_waits(60, "db.1 waits for h2, which has the data")
     story.run(f"{UPDATE} --replicas 0 --failover-max-loss 2h db")
     story.user.wait(5)
     assert story.scene.last("restore") is None

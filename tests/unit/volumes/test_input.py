@@ -158,8 +158,8 @@ def test_data_that_a_backup_would_omit_causes_a_warning(labels: dict, warned: li
         ({settings.BACKUP: "@hourly", "swarmd.failover-max-loss": "2h"}, False),
     ],
 )
-def test_an_empty_start_beside_backups_causes_a_warning(labels: dict, *, is_warned: bool) -> None:
+def test_move_after_beside_backups_causes_a_warning(labels: dict, *, is_warned: bool) -> None:
     template = TaskSpec(container_spec=ContainerSpec(image="db"), force_update=0)
     labels = {settings.MOVE_AFTER: "5m", **labels}
     spec = ServiceSpec(name="db", labels=labels, task_template=template, mode=ServiceMode())
-    assert any("starts the service empty" in text for text in pitfalls(spec)) == is_warned
+    assert any("waits for a restore" in text for text in pitfalls(spec)) == is_warned

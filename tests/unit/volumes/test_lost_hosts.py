@@ -158,18 +158,23 @@ def test_a_new_host_on_which_a_lost_slot_starts_empty_is_the_last_advice(story: 
     assert "swarmd volume return db.1 h2" in before
 
 
-@pytest.mark.parametrize(
-    "release",
-    [
-        "swarmd node update --label-rm swarmd.home.db.1 h3",
-        "swarmd service update -d --no-resolve-image --move-after 5s db",
-    ],
-)
-def test_a_released_slot_starts_empty_says_so_and_is_not_saved(story: Story, release: str) -> None:
+def test_move_after_does_not_start_a_slot_empty_beside_its_backup(story: Story) -> None:
+    story.run("swarmd volume backup db")
+    saved = story.scene.writes(story.home)
+    story.run(f"{ANYWHERE} --move-after 5s")
+    assert "empty" not in story.run("swarmd whatif --down h3")
+    story.lose(story.home)
+    story.user.wait(120)
+    story.check_waiting()
+    story.follow(story.read_status())
+    assert set(saved) <= set(story.scene.writes(*story.scene.hosts()))
+
+
+def test_a_released_slot_starts_empty_says_so_and_is_not_saved(story: Story) -> None:
     story.run("swarmd volume backup db")
     saved = story.scene.writes(story.home)
     story.lose(story.home)
-    story.run(release)
+    story.run("swarmd node update --label-rm swarmd.home.db.1 h3")
     story.user.wait_until(lambda: bool(story.scene.view.losses()))
     story.check_waiting()
     assert find_commands(story.read_explanation())[0] == RESTORE
@@ -187,7 +192,6 @@ def test_a_slot_with_a_backup_starts_empty_only_on_request(story: Story) -> None
     story.run("swarmd volume backup db")
     story.lose(story.home)
     story.run(ANYWHERE)
-    assert "still waits for its node" in story.run("swarmd volume accept-loss db", 1)
     story.run("swarmd node rm --force h3")
     story.check_waiting()
     advice = story.run("swarmd volume accept-loss db")

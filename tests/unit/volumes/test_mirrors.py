@@ -365,7 +365,7 @@ def test_no_data_goes_to_a_node_that_a_constraint_forbids(story: MirrorStory) ->
     sent = len(story.home.engine.sent_snapshots)
     story.user.wait(100)
     assert len(story.home.engine.sent_snapshots) == sent
-    assert "no other node that could run it has a pool" in story.read_problems()
+    assert "no other running host meets the constraint" in story.read_problems()
 
 
 @given(spares=1, labels=LABELS | {"swarmd.backup": "@yearly", "swarmd.failover-max-loss": "2h"})

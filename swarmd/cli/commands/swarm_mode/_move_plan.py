@@ -11,6 +11,7 @@ import json
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
+from itertools import chain
 
 import msgspec
 from msgspec.structs import replace
@@ -28,6 +29,7 @@ from swarmd.defaults import VXLAN_PORT
 from swarmd.dispatcher.control.passes import DirtySet, control
 from swarmd.dispatcher.scheduler.constraints import matches
 from swarmd.errors import SwarmError
+from swarmd.lib.advice import Advice
 from swarmd.model.cluster import DEFAULT_ADDR_POOL, Cluster, JoinSecrets
 from swarmd.model.ids import ClusterID, ConfigID, NodeID, SecretID
 from swarmd.model.names import registry_of
@@ -39,6 +41,8 @@ from swarmd.model.task import UNPLACED_STATES, TaskState
 from swarmd.ports import Timestamp
 from swarmd.store.entry import FEATURE_LEVEL, Kind, PutCluster, PutNode
 from swarmd.store.tables import Tables
+from swarmd.volumes.pins import advise_on_pin
+from swarmd.volumes.slots import bound_slots
 from swarmd.wire.arrival import (
     Arrival,
     ArrivingNetwork,
@@ -98,7 +102,8 @@ def plan_move(swarm: Json, lists: Lists, hosts: Sequence[DockerHost], now: Times
     lines = [
         *_describe_objects(arrival, record),
         *_indent(
-            "Each task starts again on its host. For the data:", _describe_data(services, record)
+            "Each task starts again on its host. For the data:",
+            chain(_describe_data(services, record), rehearsal.describe_pins()),
         ),
         *_indent("These do not arrive:", losses),
         describe_outage(record),
@@ -322,6 +327,21 @@ class _Rehearsal:
                 if arriving.spec["IPAM"]["Config"][0]["Subnet"] not in subnets:
                     names.append(network.spec.name)
         return names
+
+    def describe_pins(self) -> Iterator[str]:
+        """Name the constraints because of which a service with data could get no mirror."""
+        view = self._write.view
+        for service, slot, home in sorted(bound_slots(view), key=lambda bound: bound[0].name):
+            is_single = view.spec(service).replicas == 1
+            if is_single and (pin := advise_on_pin(view, service, slot, home)):
+                cause = (
+                    f"`swarmd protect` can give {service.name} no mirror and no fail-over, because "
+                    f"{pin.cause}. It no longer needs that to stay with its data"
+                )
+                steps = [
+                    step._replace(purpose=f"{step.purpose}, after the move") for step in pin.steps
+                ]
+                yield f"{Advice(cause, steps)}."
 
     def list_excluded_nodes(self, spec: Json) -> tuple[str, ...]:
         """Return the ids of the nodes that a service's constraints exclude."""

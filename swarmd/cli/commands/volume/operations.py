@@ -283,16 +283,19 @@ def _choose_lost_backup(client: Client, slot: str, at: str) -> Json:
 def accept_loss(session: Session, args: list[str]) -> None:
     """Let a slot go on without the data that it has lost, or has left on another node.
 
-    A slot that waits for its restore starts empty.  For one that has started or failed over,
-    `swarmd status` stops reporting the loss.  One whose disk was reverted goes on without the later
-    writes of its mirror.  No volume and no backup is removed.
+    A slot that waits for a host that is down, or for its restore, starts empty on another host.  For
+    one that has started or failed over, `swarmd status` stops reporting the loss.  One whose disk was
+    reverted goes on without the later writes of its mirror.  No volume and no backup is removed.
     """
     slot = qualify_slot(session, args[0])
     answer = json.loads(session.client.call("DELETE", path("swarmd", "losses", slot)).read())
     if not answer["WasLost"]:
         click.echo(f"{slot} has its data: nothing was changed.")
         return
-    click.echo(f"{slot} goes on without its lost data.")
+    if run := answer.get("OperationID"):
+        _follow(session.client, [{"ID": run, "Title": f"empty start of {slot}"}])
+    else:
+        click.echo(f"{slot} goes on without its lost data.")
     if answer["HasBackup"]:
         backup = NextStep(
             "make its new data the newest backup, once it runs",
@@ -441,6 +444,8 @@ def _describe_outcome(client: Client, operation: Json, *, has_started: bool) -> 
     match operation["Action"]:
         case "move":
             yield from _describe_move(client, operation, has_started=has_started)
+        case "restore" if not operation["Backup"]:
+            yield f"{slot} starts empty on {node}. Its data stays on {operation['Source']}."
         case "restore":
             copy = "the backup" if operation["Backup"]["ID"] else "its mirror"
             yield f"{slot} has the data of {copy} now, on {node}."

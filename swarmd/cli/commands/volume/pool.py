@@ -35,8 +35,8 @@ pool = LazyGroup(
 )
 
 _FILE_COST = (
-    "The file's space is taken from the engine's disk now. In it, a database's commits take about "
-    "three times as long, so prefer a device of its own."
+    "The file's space is taken from the engine's disk now. In it, a database makes about half as "
+    "many commits a second, so prefer a device of its own."
 )
 _NAME_NODE = "name the node, as in `swarmd volume pool grow NODE`"
 _HAS_ROOM = (

@@ -27,7 +27,7 @@ from swarmd.model.features import BACKUP_KEYS_LEVEL, PROTECTION_LEVEL
 from swarmd.model.setting_types import LOCATION
 from swarmd.model.settings import BACKUP_TO
 from swarmd.model.storage.credentials import format_key_command
-from swarmd.model.storage.protection import Options, Plan, Status
+from swarmd.model.storage.protection import NO_BACKUP, Options, Plan, Status
 
 
 class _Swarm(NamedTuple):
@@ -230,6 +230,9 @@ def _show_dry_run(client: Client, swarm: _Swarm, stack: str, flags: Mapping[str,
     status = steps.fetch_status(client, stack)
     if not status.is_protected:
         _say(f"`swarmd protect` has set nothing for {stack}.")
+    if options.location:
+        exposures = [text for text in status.exposures if text != NO_BACKUP]
+        status = msgspec.structs.replace(status, exposures=exposures)
     _print_status(status)
     waits = [f"{home.title}: {home.waits_for}" for home in status.homes if home.waits_for]
     _print_section("Not complete:", waits)

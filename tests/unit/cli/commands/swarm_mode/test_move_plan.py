@@ -365,3 +365,14 @@ def test_tasks_get_their_grace_period_and_other_containers_start_again(swarm):
     shutdown = make_plan(swarm).record.shutdowns[make_id("h2")]
     assert list(shutdown.grace_periods.values()) == [91]
     assert (shutdown.standalone, shutdown.socket_holders) == (("portainer", "tool"), ("portainer",))
+
+
+@pytest.mark.parametrize(("labelled", "is_named"), [(["h2"], True), (["h2", "h3"], False)])
+def test_a_constraint_that_would_prevent_a_mirror_is_named(swarm, labelled, is_named):
+    for name in labelled:
+        swarm.node(name)["Spec"]["Labels"]["db"] = "true"
+    swarm.add_service("db", volume("data"), Placement={"Constraints": ["node.labels.db == true"]})
+    swarm.add_task("db.1", "h2")
+    text = get_text(swarm)
+    assert ("meets the constraint node.labels.db == true" in text) is is_named
+    assert ("`swarmd node update --label-add db=true h1`" in text) is is_named
