@@ -41,7 +41,8 @@ These modules act:
     files        fetches secrets and configs, and keeps them on a file system in memory
     folders/     brings a project's files into their volumes
     observe      follows the engine's events and health
-    _inspection  finds out which of a container's volumes are remote
+    remote_volumes  lists the engine's volumes that have a driver or options
+    writes       finds the folders and anonymous volumes that tasks have written to
     prober       runs the probes
     session      keeps the session with the leader
     dispatcher   the interface of the leader's dispatcher

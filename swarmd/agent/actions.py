@@ -151,6 +151,8 @@ class Remove(_Tagged, frozen=True, kw_only=True):
     """Remove the container by force, with its anonymous volumes."""
 
     container_id: str
+    #: if set, only these of its anonymous volumes are removed
+    volumes: tuple[str, ...] | None = None
 
 
 Action = (

@@ -16,7 +16,6 @@ from typing import assert_never
 
 import msgspec
 
-from swarmd.agent._inspection import inspect_with_volumes
 from swarmd.agent.actions import (
     Action,
     AwaitNetworks,
@@ -256,7 +255,7 @@ class Executor:
         engine = self._engine
         match action:
             case Inspect(reference=reference):
-                return Inspected(container=await inspect_with_volumes(engine, reference))
+                return Inspected(container=await engine.inspect_container(reference))
             case Start(container_id=container_id):
                 obstacle = await self._check_writers(action) or await self._check_stamps(action)
                 if obstacle:
@@ -270,12 +269,18 @@ class Executor:
                 await engine.kill_container(container_id, signal)
             case Kill(container_id=container_id):
                 await engine.kill_container(container_id, "SIGKILL")
-            case Remove(container_id=container_id):
-                await engine.remove_container(container_id)
-                self._networks.local.container_gone()
+            case Remove():
+                await self._remove(action)
             case _:
                 assert_never(action)
         return Done()
+
+    async def _remove(self, action: Remove) -> None:
+        keeps_volumes = action.volumes is not None
+        await self._engine.remove_container(action.container_id, keeps_volumes=keeps_volumes)
+        self._networks.local.container_gone()
+        for name in action.volumes or ():
+            await self._engine.remove_volume(name)
 
     async def _check_writers(self, action: Start) -> Blocked | Lost | None:
         """Check that no container outside the swarm writes to the task's data.

@@ -23,7 +23,7 @@ import msgspec
 
 from swarmd.agent import wiring
 from swarmd.agent._renewals import LeaseRenewer
-from swarmd.agent.actions import Lost, Remove, Start
+from swarmd.agent.actions import Inspected, Lost, Remove, Start
 from swarmd.agent.description import describe
 from swarmd.agent.executor import Executor
 from swarmd.agent.faults import StandingFaults
@@ -41,11 +41,14 @@ from swarmd.agent.orders import Order
 from swarmd.agent.prober import Prober
 from swarmd.agent.pulls import Pulls
 from swarmd.agent.records import Saved
+from swarmd.agent.remote_volumes import RemoteVolumes
 from swarmd.agent.session import NodeView, SessionLoop
 from swarmd.agent.state import Writer, erase, load
+from swarmd.agent.statuses import with_written
 from swarmd.agent.task import Rules, is_working, vacated
 from swarmd.agent.waiting import SteadyClock
 from swarmd.agent.worker import Worker
+from swarmd.agent.writes import WriteWatch
 from swarmd.config import AgentConfig
 from swarmd.defaults import STOP_GRACE
 from swarmd.engine.version import parse_version
@@ -58,7 +61,7 @@ from swarmd.model.ids import ClusterID, NodeID, TaskID
 from swarmd.model.node import NodeDescription
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.task import TaskState
-from swarmd.ports import Disk, Engine, MemoryFiles, Timestamp
+from swarmd.ports import Container, Disk, Engine, MemoryFiles, Timestamp
 from swarmd.wire.container import CLUSTER_LABEL, ContainerHost
 
 log = logging.getLogger(__name__)
@@ -108,8 +111,17 @@ class Agent:
         self._config = config
         self._node_id = node_id
         self._cluster_id = cluster_id
+        self._remote_volumes = RemoteVolumes(ports.engine, config, self.describe_anew)
         self._watch = EngineWatch(
-            ports.engine, config, ports.random, cluster_id, hooks.on_standalone
+            ports.engine,
+            config,
+            ports.random,
+            cluster_id,
+            hooks.on_standalone,
+            self._remote_volumes.look_again,
+        )
+        self._writes = ports.volume_files and WriteWatch(
+            ports.engine, ports.volume_files, ports.clock, lambda: self._remote_volumes.names
         )
         self.oom_kills = self._watch.oom_kills
         self._faults = StandingFaults()
@@ -175,6 +187,7 @@ class Agent:
                 group.create_task(self._run_session(session, clock))
                 group.create_task(self._save_loop(worker, clock))
                 group.create_task(self._sweep_loop(worker, files))
+                group.create_task(self._remote_volumes.run())
                 group.create_task(self._homes.run())
                 group.create_task(self._leases.run())
                 group.create_task(self._renewer.run(clock))
@@ -299,6 +312,8 @@ class Agent:
             self._wakeup.ring()
 
         prober = Prober(self._ports.task_probes, clock.now, update_task, group)
+        if self._writes:
+            group.create_task(self._writes.run(worker.tasks, update_task))
         while True:
             lease_expires_at = self._leases.enforce(worker, clock.now())
             work = worker.tick(clock.now())
@@ -340,7 +355,11 @@ class Agent:
                 await self._hooks.before_removal(order.action.container_id)
             except Exception:  # a bug there must not crash the agent or prevent the removal
                 log.exception("internal error before a removal", extra={"key": order.key})
+        if self._writes and isinstance(order.action, Start):
+            self._writes.note_start(order.action.container_id)
         outcome = await executor.carry_out(order)
+        if isinstance(outcome, Inspected) and outcome.container:
+            await self._note_last_writes(worker, TaskID(order.key), outcome.container, clock)
         if isinstance(outcome, Lost):
             self._watch.suspect()  # Check whether the engine still answers.
         worker.finished(order.key, outcome, clock.now())
@@ -349,6 +368,18 @@ class Agent:
             await asyncio.sleep(_REINSPECT_DELAY_S)
             worker.look(TaskID(order.key))  # Inspect the container again.
             self._wakeup.ring()
+
+    async def _note_last_writes(
+        self, worker: Worker, task_id: TaskID, container: Container, clock: SteadyClock
+    ) -> None:
+        """Tell the worker what a task has written to, before it learns of the task's end."""
+        local = worker.find(task_id)
+        if (
+            local
+            and self._writes
+            and (written := await self._writes.search_ended(local, container))
+        ):
+            worker.change(task_id, partial(with_written, written=written), clock.now())
 
     def _publish_changes(self, worker: Worker, prober: Prober) -> None:
         """Notify the watchers of containers, the session and the save loop of changes."""
@@ -451,6 +482,8 @@ class Agent:
     def _on_session(self, message: SessionMessage) -> None:
         if self._hooks.on_session(message):
             self._rotates_logs = message.rotates_logs
+            if self._writes and message.watches_writes:
+                self._writes.turn_on()
             self._homes.learn(message.homes)
             if self._leases.learn(message.leases):
                 self._renewer.learned.ring()
@@ -461,6 +494,7 @@ class Agent:
         self._wakeup.ring()
         if self._watch.finds != self._engine_connects:
             self._engine_connects = self._watch.finds
+            self._remote_volumes.look_again()
             self._hooks.on_engine()
         if self._session is not None and self._was_reachable != self._watch.is_reachable:
             self._was_reachable = self._watch.is_reachable
@@ -475,7 +509,10 @@ class Agent:
     def _describe(self) -> NodeDescription:
         description = describe(self._watch.info, self._hooks.facts())
         return msgspec.structs.replace(
-            description, homes=self._homes.changes, fence_ids=self._leases.fence_ids
+            description,
+            homes=self._homes.changes,
+            fence_ids=self._leases.fence_ids,
+            remote_volumes=self._remote_volumes.names,
         )
 
     def _describe_host(self) -> ContainerHost | None:

@@ -59,12 +59,15 @@ class EngineWatch:
         random: Random,
         cluster_id: ClusterID,
         on_standalone: Callable[[], None],
+        on_volume: Callable[[], None],
     ) -> None:
         self._engine = engine
         self._config = config
         self._random = random
         #: called when a standalone container is created, removed, started or stopped
         self._on_standalone = on_standalone
+        #: called when a volume is created or removed
+        self._on_volume = on_volume
         self._cluster_id = cluster_id
         #: the engine's latest info; None until it has answered once
         self.info: EngineInfo | None = None
@@ -168,7 +171,10 @@ class EngineWatch:
         """Forward the engine's events until their stream breaks."""
         async with closing(self._engine.events()) as events:
             async for event in events:
-                if self._is_task_event(event):
+                if event.type == "volume":
+                    if event.action in ("create", "destroy"):
+                        self._on_volume()
+                elif self._is_task_event(event):
                     self._count_oom_kills(event)
                     _forward_event(event, worker, clock.now())
                     on_change()

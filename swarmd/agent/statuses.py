@@ -5,11 +5,12 @@ place.  The status is in `Local.memory`, the part of that state which is saved o
 """
 
 import re
+from collections.abc import Sequence
 
 import msgspec
 
 from swarmd.agent.local import Local, Memory
-from swarmd.model.task import EXITED, ContainerStatus, Task, TaskState, TaskStatus
+from swarmd.model.task import EXITED, ContainerStatus, Task, TaskState, TaskStatus, WrittenMount
 from swarmd.ports import Container, Timestamp
 
 UNHEALTHY = "dockerexec: unhealthy container"
@@ -64,9 +65,18 @@ def with_status(local: Local, status: TaskStatus) -> Local:
         status = msgspec.structs.replace(status, message=problem, err=status.err or problem)
     if warnings := local.memory.warnings or previous.warnings:
         status = msgspec.structs.replace(status, warnings=warnings)
+    if previous.written:
+        status = msgspec.structs.replace(status, written=previous.written)
     if msgspec.structs.replace(status, timestamp=previous.timestamp) == previous:
         return local
     return with_memory(local, status=status)
+
+
+def with_written(local: Local, written: Sequence[WrittenMount]) -> Local:
+    """Return the task with further mounts to which it has written."""
+    status = local.memory.status
+    merged = tuple(dict.fromkeys((*status.written, *written)))
+    return with_memory(local, status=msgspec.structs.replace(status, written=merged))
 
 
 def stamped(local: Local, before: TaskStatus, now: Timestamp) -> TaskStatus:

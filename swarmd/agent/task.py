@@ -53,6 +53,7 @@ from swarmd.model.settings import prune_threshold, shares_image, value
 from swarmd.model.spec import SECOND
 from swarmd.model.storage.folders import get_subpath, is_folder_volume, list_hidden_stores
 from swarmd.model.storage.writers import needs_guard
+from swarmd.model.storage.written import is_anonymous, with_image_volumes
 from swarmd.model.task import (
     NOT_READY,
     STOPPED,
@@ -265,7 +266,6 @@ def _mark_alive(local: Local, container: Container) -> Local:
         container_id=container.id,
         pid=container.pid,
         has_volumes=container.has_volumes,
-        remote_volumes=container.remote_volumes,
     )
     awaits_health = container.health == "starting"
     unready_reason = local.unreadiness
@@ -438,7 +438,17 @@ def _remove(local: Local) -> Step:
         return _step(local, Inspect(reference=local.reference))
     if local.container is None:
         return Step(memory=local.memory, is_forgotten=True)
-    return _step(local, Remove(container_id=local.container.id))
+    return _step(local, _plan_removal(local, local.container))
+
+
+def _plan_removal(local: Local, container: Container) -> Remove:
+    """Spare the anonymous volumes to which a single replica has written."""
+    written = {mount.volume for mount in local.memory.status.written if mount.volume}
+    if not written or local.spec.replicas > 1:
+        return Remove(container_id=container.id)
+    spec = with_image_volumes(local.spec, local.task.image_volumes)
+    anonymous = {mount.volume for mount in container.mounts if is_anonymous(spec, mount.target)}
+    return Remove(container_id=container.id, volumes=tuple(sorted(anonymous - written - {""})))
 
 
 def _stop(local: Local, container: Container, now: Timestamp, rules: Rules) -> Step:

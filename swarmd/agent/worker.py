@@ -511,6 +511,10 @@ class Worker:
         """Return all tasks that are assigned, or whose containers are yet to be removed."""
         return list(self._tasks.values())
 
+    def find(self, task_id: TaskID) -> Local | None:
+        """Return one of `tasks`, or None."""
+        return self._tasks.get(task_id)
+
     def container_of(self, task_id: TaskID) -> str | None:
         """Return the id of a task's container on this node, if it was created."""
         local = self._tasks.get(task_id)

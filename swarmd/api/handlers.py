@@ -12,8 +12,8 @@ from swarmd.api.docker.payloads import Payloads
 from swarmd.api.docker.swarm_settings import Settings
 from swarmd.api.extensions import (
     _backup_keys,
+    _chosen_copy,
     _homes,
-    _left_data,
     _protection,
     explain,
     history,
@@ -123,7 +123,7 @@ class ClusterHandlers:
             **TimeResets(crypto).handlers(),
             **_backup_keys.make_handlers(crypto),
             **payloads,
-            "loss_return": partial(_left_data.return_to_data, volumes),
+            "loss_return": partial(_chosen_copy.choose_copy, volumes),
             "stack_homes": partial(_homes.answer_home_query, volumes),
             "secret_reveal": partial(reveal_secret, crypto),
             **planning.handlers(),

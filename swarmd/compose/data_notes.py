@@ -1,13 +1,13 @@
 """Warns of a stack's volumes that would lose or split their data in a swarm of several nodes."""
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 
 from swarmd.compose import api
 from swarmd.compose.convert import StackSpecs
 from swarmd.compose.notes import Note, Severity
 from swarmd.model.containers.container_options import PARTNER_LABELS
-from swarmd.model.settings import STICKY, is_sticky
+from swarmd.model.settings import STICKY
 from swarmd.model.storage.volumes import two_writers, volumes
 
 #: Matches a constraint that pins a service to a node.  A node label may match one node or many, but
@@ -72,16 +72,30 @@ def _list_warnings(
     is_template = "{{" in volume
     first, *others = (service.removeprefix(f"{stack}_") for service in services)
     spec = next(iter(services.values()))
-    if others and not is_pinned and not is_template:
+    if is_pinned or is_template or _meet_at_one_home(volume, services.values()):
+        return
+    if others:
         yield (
             f"{first} shares volume {volume} with {', '.join(others)}, but with the local driver "
             "each node has its own: constrain them all to the node with the data (node.hostname==NODE)"
         )
-    elif not (is_pinned or is_sticky(spec["Labels"]) or "ReplicatedJob" in spec["Mode"]):
+    elif not (STICKY in spec["Labels"] or "ReplicatedJob" in spec["Mode"]):
         yield (
             f"with the local driver each node has its own volume {volume}, so a task that moves "
             f'finds it empty: add {STICKY}: "yes" to deploy.labels'
         )
+
+
+def _meet_at_one_home(volume: str, specs: Collection[api.ServiceSpec]) -> bool:
+    """Whether a single replica binds the volume, and nothing keeps the other services from its node."""
+    has_single_writer = any(
+        spec["Mode"].get("Replicated", {"Replicas": 0}).get("Replicas", 1) == 1
+        and any(one.name == volume and one.keeps_data for one in volumes(spec))
+        for spec in specs
+    )
+    choices = [spec["Labels"][STICKY] for spec in specs if STICKY in spec["Labels"]]
+    places = {frozenset(pins(spec)) for spec in specs if pins(spec)}
+    return has_single_writer and choices in ([], ["yes"]) and len(places) <= 1
 
 
 def _constraints(spec: api.ServiceSpec) -> list[str]:

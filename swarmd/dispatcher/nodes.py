@@ -17,10 +17,11 @@ from swarmd.errors import InvalidArgumentError
 from swarmd.lib.golang import int64_or_zero
 from swarmd.lib.printable import one_line
 from swarmd.model.assignment import SessionRequest
-from swarmd.model.features import NOTED_LEAVES_LEVEL, SLOT_VOLUMES_LEVEL, SPARED_LEVEL
+from swarmd.model.features import NOTED_LEAVES_LEVEL, SPARED_LEVEL
 from swarmd.model.ids import NodeID
 from swarmd.model.names import LEFT_MESSAGE
 from swarmd.model.node import (
+    MAX_REMOTE_VOLUMES,
     MOST_OTHER_ADDRESSES,
     Node,
     NodeDescription,
@@ -87,7 +88,6 @@ def registered(
         message="",
         addr=host or old_status.addr,
         engine_reachable=request.engine_reachable,
-        engine_lost_at=0 if request.engine_reachable else _get_engine_loss_time(view, node, now),
         since=old_status.since if is_unchanged else now,
         is_host_up=False,
     )
@@ -161,6 +161,7 @@ def _sanitize_description(
         other_addresses=tuple(filter(None, other_addresses)),
         homes=forgotten_changes(view, node, description.homes),
         pooled_volumes=pooled_volumes,
+        remote_volumes=description.remote_volumes[:MAX_REMOTE_VOLUMES],
     )
 
 
@@ -227,20 +228,12 @@ def engine_health(
     status = msgspec.structs.replace(
         node.status,
         engine_reachable=is_reachable,
-        engine_lost_at=0 if is_reachable else _get_engine_loss_time(view, node, now),
         state=NodeState.READY if is_reachable else node.status.state,
         message="" if is_reachable else ENGINE_AWAY,
         since=now,
         is_host_up=node.status.is_host_up and not is_reachable,
     )
     return _update_node(node, status=status)
-
-
-def _get_engine_loss_time(view: View, node: Node, now: Timestamp) -> Timestamp:
-    """Return when an unreachable engine was first lost.  A reboot does not change that time."""
-    if level_of(view.cluster) < SLOT_VOLUMES_LEVEL:
-        return 0
-    return node.status.engine_lost_at or now
 
 
 def down(

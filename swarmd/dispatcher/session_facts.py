@@ -64,6 +64,7 @@ def session_message(
         demoted=cluster.demoted,
         begun_at=cluster.begun_at,
         rotates_logs=cluster.rotates_logs,
+        watches_writes=cluster.feature_level >= LEVEL_0_7,
         floating=floating if floating and node.id in floating.candidates else None,
         resumes_planes=True,
         homes=recorded_changes(view, node),

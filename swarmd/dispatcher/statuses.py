@@ -25,11 +25,11 @@ from swarmd.model.features import (
     GOOD_VERSIONS_LEVEL,
     HISTORY_LEVEL,
     INTERRUPTIONS_LEVEL,
+    LEVEL_0_7,
     PROBES_LEVEL,
     ROLLOUT_LEVEL,
     RUN_TIMES_LEVEL,
     SCALING_LEVEL,
-    SLOT_VOLUMES_LEVEL,
 )
 from swarmd.model.ids import NetworkID, NodeID
 from swarmd.model.names import PROTOCOLS
@@ -37,6 +37,7 @@ from swarmd.model.networking.devices import engine_name
 from swarmd.model.service import StoredSpec
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.storage.volume_record import confirm
+from swarmd.model.storage.written import select_valid
 from swarmd.model.task import PortState, Task, TaskState, TaskStatus
 from swarmd.store.entry import Change, PatchTask, PutSpec, level_of
 from swarmd.store.view import View
@@ -48,10 +49,6 @@ MOST_TEXT_CHARS = 4096
 MOST_LOCAL_IMAGES = 32
 #: The length of a container id.
 _MAX_ID_CHARS = 64
-#: How many volumes a status may name.
-_MAX_VOLUMES = 64
-#: How long the name of a volume may be.
-_MAX_VOLUME_CHARS = 255
 #: How many of the engine's warnings a status keeps.
 _MAX_WARNINGS = 16
 #: How long each warning may be.
@@ -166,18 +163,11 @@ def _with_valid_ports(status: TaskStatus, spec: ServiceSpec) -> TaskStatus:
     return msgspec.structs.replace(status, host_ports=tuple(islice(valid, 2 * len(spec.ports))))
 
 
-def _limit_volumes(names: tuple[str, ...] | None) -> tuple[str, ...] | None:
-    if names is None:
-        return None
-    return tuple(name[:_MAX_VOLUME_CHARS] for name in names[:_MAX_VOLUMES])
-
-
 def _sanitize_status(status: TaskStatus, level: int) -> TaskStatus:
     """Truncate texts, and drop invalid numbers and the fields that the feature level lacks."""
     container = status.container
     if container is not None:
         output = container.health_output[:MOST_TEXT_CHARS] if level >= HISTORY_LEVEL else ""
-        remote_volumes = container.remote_volumes if level >= SLOT_VOLUMES_LEVEL else None
         container = msgspec.structs.replace(
             container,
             container_id=container.container_id[:_MAX_ID_CHARS],
@@ -185,7 +175,6 @@ def _sanitize_status(status: TaskStatus, level: int) -> TaskStatus:
             exit_code=int64_or_zero(container.exit_code),
             health_output=output,
             has_volumes=container.has_volumes if level >= SCALING_LEVEL else None,
-            remote_volumes=_limit_volumes(remote_volumes),
         )
     has_failed = status.state is TaskState.FAILED
     is_running = status.state is TaskState.RUNNING
@@ -193,6 +182,7 @@ def _sanitize_status(status: TaskStatus, level: int) -> TaskStatus:
     return msgspec.structs.replace(
         status,
         warnings=tuple(warning[:_MAX_WARNING_CHARS] for warning in warnings),
+        written=select_valid(status.written) if level >= LEVEL_0_7 else (),
         err=status.err[:MOST_TEXT_CHARS],
         message=status.message[:MOST_TEXT_CHARS],
         container=container,

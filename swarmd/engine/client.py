@@ -250,8 +250,8 @@ class DockerEngine:
                 yield line
 
     async def events(self) -> AsyncGenerator[EngineEvent, None]:
-        """Yield container events from the first `anext` on.  It always ends with EngineError."""
-        query = {"filters": '{"type":["container"]}'}
+        """Yield the events of containers and volumes from the first `anext` on, until EngineError."""
+        query = {"filters": '{"type":["container","volume"]}'}
         lines = Lines()
         async with self._calls.stream("GET", "/events", query) as answer:
             async for chunk in answer.content.iter_any():
@@ -436,6 +436,11 @@ class DockerEngine:
         listed = await self._calls.call("GET", "/volumes")
         containers = await self._calls.call("GET", "/containers/json", {"all": "1"})
         return [follow_link(volume) for volume in volumes.listed(listed, containers)]
+
+    async def list_remote_volumes(self) -> Sequence[str]:
+        """Return the names of the volumes that have a driver or options."""
+        listed = volumes.listed(await self._calls.call("GET", "/volumes"), b"[]")
+        return sorted(volume.name for volume in listed if not volume.is_plain)
 
     async def list_writers(
         self, cluster_id: str, *, with_stopped: bool = False

@@ -20,7 +20,7 @@ from swarmd.ports import (
     EngineNetwork,
     Timestamp,
 )
-from swarmd.ports.engine import EngineImage, Exec
+from swarmd.ports.engine import ContainerMount, EngineImage, Exec
 from swarmd.wire.times import parse_rfc3339
 
 S = TypeVar("S")
@@ -101,7 +101,9 @@ class _NetworkSettings(msgspec.Struct, frozen=True, kw_only=True, rename="pascal
 class _Mount(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     type: str = ""
     name: str = ""
-    driver: str = ""
+    source: str = ""
+    destination: str = ""
+    is_writable: bool = msgspec.field(name="RW", default=False)
 
 
 class _Inspected(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
@@ -268,7 +270,11 @@ def container(data: bytes) -> Container:
         health="" if health.status == "none" else health.status,
         health_output=health.failure(),
         has_volumes=bool(volumes),
-        volume_drivers={mount.name: mount.driver for mount in volumes},
+        mounts=tuple(
+            ContainerMount(target=mount.destination, path=mount.source, volume=mount.name)
+            for mount in inspected.mounts or ()
+            if mount.is_writable and mount.type in ("bind", "volume")
+        ),
         started_at=timestamp(state.started_at),
         finished_at=timestamp(state.finished_at),
         image=inspected.config.image,

@@ -273,7 +273,7 @@ class _ServiceComparison:
             has_gap=was_running and will_run and not least,
             has_data=new_spec is not None
             and any(volume.keeps_data for volume in volumes_of(new_spec)),
-            is_sticky=new_spec is not None and is_sticky(new_spec.labels),
+            is_sticky=converged is not None and is_sticky(self._after.bound_spec(converged).labels),
             left_volumes=self._list_left_volumes(tasks),
             capacity=self._capacity(converged, tasks) if converged else (),
             quota=summary(self._after, stack_of(any_spec)) if any_spec else "",

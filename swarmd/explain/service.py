@@ -18,11 +18,16 @@ from swarmd.dispatcher.control.monitor import find_pending_check
 from swarmd.dispatcher.control.rollback import judge_rollback
 from swarmd.dispatcher.control.slots import Cleanliness, SlotKey, current_tasks, key_of
 from swarmd.dispatcher.scheduler.filters import Needs, candidate, own_counts, pipeline, priority_of
-from swarmd.dispatcher.scheduler.local_volumes import find_record, follows_volumes
 from swarmd.dispatcher.scheduler.quota import stack_of, summary, waiting_for_room
 from swarmd.dispatcher.scheduler.readiness import unmet
 from swarmd.dispatcher.scheduler.refusals import Gap, Refusal
-from swarmd.dispatcher.scheduler.stateful import doubt, held_back, homes, is_restorable
+from swarmd.dispatcher.scheduler.stateful import (
+    doubt,
+    find_data_node,
+    held_back,
+    homes,
+    is_restorable,
+)
 from swarmd.dispatcher.swarm_logins import login_of
 from swarmd.explain._ports import describe_port_holder
 from swarmd.lib.golang import duration_text
@@ -465,7 +470,7 @@ def refusing_nodes(view: View, service: Service, waiting: Sequence[Task]) -> tup
     filters = pipeline(view, task)
     needs = Needs.of(spec)
     task_counts = own_counts(view, service.id)
-    data_nodes = _find_data_nodes(view, service, task)
+    data_nodes = _find_data_nodes(view, task)
     node_reports = []
     for node in view.nodes().values():
         if task.node_id in ("", node.id):
@@ -486,13 +491,10 @@ def refusing_nodes(view: View, service: Service, waiting: Sequence[Task]) -> tup
     return tuple(sorted(node_reports, key=lambda says: (says.cost, says.hostname)))
 
 
-def _find_data_nodes(view: View, service: Service, task: Task) -> set[str]:
-    """Return the slot's homes, or else the node on which it has last written to its volumes."""
-    if home_nodes := homes(view, task):
-        return {node.id for node in home_nodes}
-    has_volumes = follows_volumes(view.spec(service))
-    record = find_record(view, service, task.slot) if has_volumes else None
-    return {record.node_id} if record and record.names and not record.is_remote else set()
+def _find_data_nodes(view: View, task: Task) -> set[str]:
+    """Return the slot's homes, or else the node on which it has to run for its data."""
+    node = find_data_node(view, task)
+    return {node.id} if node else {home.id for home in homes(view, task)}
 
 
 def _list_failures(view: View, service: Service, tasks: Sequence[Task]) -> tuple[Failure, ...]:

@@ -22,14 +22,14 @@ from swarmd.explain.forecast import HORIZON, Forecast
 from swarmd.model.ids import ServiceID
 from swarmd.model.node import Node, NodeState
 from swarmd.model.service import Service
-from swarmd.model.settings import home_label, is_sticky
+from swarmd.model.settings import home_label
 from swarmd.model.spec import SECOND, ServiceSpec
 from swarmd.model.storage.coverage import describe_unsaved_mounts, list_data_mounts
 from swarmd.model.storage.homes import Lease, volumes_of
 from swarmd.model.task import Task
 from swarmd.ports import Timestamp
 from swarmd.store.entry import PutNode
-from swarmd.store.homes import homes_of
+from swarmd.store.homes import homes_of, is_bound
 from swarmd.store.losses import Slot, keeps_data, list_stranded_slots
 from swarmd.store.view import View
 from swarmd.volumes.lookups import has_quorum_without, list_voters
@@ -266,10 +266,10 @@ class _Failure:
                 yield replace(effect, tasks=0, running=len(running))
 
     def _predict_local(self, service: Service, task: Task, successor: Task | None) -> Effect:
-        spec = self._before.spec(service)
+        spec = self._before.bound_spec(service)
         slot = slot_of(self._before, task)
         effect = self._read_outcome(service, task, successor)
-        if not is_sticky(spec.labels):
+        if not is_bound(self._before, service, task.slot):
             paths = _list_local_paths(spec)
             return replace(effect, paths=paths, loss=DataLoss.ALL if paths else DataLoss.NONE)
         if slot not in self._fates:  # another node has its data too

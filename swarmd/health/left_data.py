@@ -1,8 +1,4 @@
-"""Finds the data that replicas have left behind when they moved to another node.  Pure.
-
-A *slot* is one replica of a service, such as `db.1`.  A slot that is not pinned to the node with
-its volumes can be started on another node, where it lacks the data that it wrote before.
-"""
+"""Finds the data that replicas have left behind on another node, as version 0.6 allowed.  Pure."""
 
 from collections.abc import Iterator
 

@@ -432,7 +432,7 @@ def _advise_on_wait(view: View, service: Service, task: Task, now: Timestamp) ->
         if not home.is_ready:
             return (advise_readying(view, home),)
     save = find_awaited_save(view, view.current(service))
-    if held_back(view, service, [task], now) or (save and not save.problem):
+    if held_back(view, service, [task]) or (save and not save.problem):
         return (NextStep("wait until that is over"),)
     if old_copies(view, task):
         loss = view.losses().get(label_of(view, service, task.slot))

@@ -82,6 +82,8 @@ class SessionMessage(Record, frozen=True, kw_only=True):
     operations: tuple[Operation, ...] = ()
     #: whether the logs of containers are rotated by default; see `Cluster.rotates_logs`
     rotates_logs: bool = False
+    #: whether the managers store `TaskStatus.written`
+    watches_writes: bool = False
     #: None unless the node may hold the floating address
     floating: FloatingPlan | None = None
     #: whether the node may ask for only the missing parts of its data plane (`PlaneRequest`); an

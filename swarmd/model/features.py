@@ -234,8 +234,7 @@ MIRROR_CONFLICTS_LEVEL = 11
 LOSS_FENCES_LEVEL = 11
 #: Adds a swarm's former epochs, and to each backup who has written it.
 ANCESTRY_LEVEL = 11
-#: Adds the records of the nodes on which non-sticky slots have their volumes.  Also adds to a
-#: node's status when it lost its engine.
+#: Adds the records of the nodes on which slots without a home have their volumes.
 SLOT_VOLUMES_LEVEL = 11
 #: Adds to a spec whether its mount of Docker's socket leads to the engine or to swarmd.
 DOCKER_SOCKET_LEVEL = 11

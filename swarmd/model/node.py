@@ -116,6 +116,10 @@ class PoolState(StrEnum):
     UNUSABLE = "unusable"
 
 
+#: So many names of the longest kind fit into a description.
+MAX_REMOTE_VOLUMES = 500
+
+
 class NodeDescription(Record, frozen=True, kw_only=True):
     """A node's description of itself, which is refreshed every 20 s."""
 
@@ -164,6 +168,9 @@ class NodeDescription(Record, frozen=True, kw_only=True):
     holds_socket: bool = False
     #: whether swarmd answers on Docker's socket for the whole host; from `DOCKER_SOCKET_LEVEL` on
     is_front: bool = False
+    #: the engine's volumes that have a driver or options, as for NFS; a node before
+    #: `LEVEL_0_7` reports none
+    remote_volumes: tuple[str, ...] = ()
 
 
 class NodeStatus(Record, frozen=True, kw_only=True):
@@ -184,9 +191,6 @@ class NodeStatus(Record, frozen=True, kw_only=True):
     #: when the node's leases were renewed, which counts if it is after `since`; from
     #: `RENEWALS_LEVEL` on
     renewed_at: Timestamp = 0
-    #: since when the engine has been unreachable without a break, or 0; from `SLOT_VOLUMES_LEVEL`
-    #: on
-    engine_lost_at: Timestamp = 0
 
     @property
     def leased_at(self) -> Timestamp:

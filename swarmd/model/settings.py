@@ -37,7 +37,6 @@ from swarmd.model.setting_types import (
     SHARE,
     TEXT,
     YES_NO,
-    YES_NO_OR_BOOLEAN,
     Setting,
     ValueType,
     number,
@@ -140,9 +139,9 @@ REBALANCE = _define(
 
 # ---- services with data
 STICKY = _define(
-    "swarmd.sticky",
+    volumes.STICKY,
     YES_NO,
-    "Keep each slot on the node where it was first placed",
+    "Keep each slot on the node where it was first placed; no lets it leave its data",
     level=features.STATEFUL_LEVEL,
 )
 MOVE_AFTER = _define(
@@ -150,11 +149,10 @@ MOVE_AFTER = _define(
     DURATION,
     "Move a sticky slot once its node is down this long; without a backup it starts empty",
 )
-AWAIT_RESTART = _define(
-    "swarmd.await-restart",
-    YES_NO_OR_BOOLEAN,
-    "A single replica with a local volume waits up to five minutes for its node to return",
-    default="yes",
+TWO_WRITERS = _define(
+    volumes.TWO_WRITERS,
+    YES_NO,
+    "The data bears two writers, so that start-first may overlap a single replica's tasks",
     has_flag=False,
 )
 ORDERED = _define(

@@ -113,9 +113,14 @@ class ContainerStatus(Record, frozen=True, kw_only=True, gc=False):
     #: whether the running container has volumes, including its image's; None if that is unknown, as
     #: before `features.SCALING_LEVEL`
     has_volumes: bool | None = None
-    #: those volumes of the running container that have a driver or options, as on NFS; None if that
-    #: is unknown, as before `features.SLOT_VOLUMES_LEVEL`
-    remote_volumes: tuple[str, ...] | None = None
+
+
+class WrittenMount(Record, frozen=True, kw_only=True, gc=False):
+    """A folder of the host, or an anonymous volume, in which a file has changed while a task ran."""
+
+    target: str
+    #: the engine's name of the anonymous volume; empty for a folder
+    volume: str = ""
 
 
 class HostPort(Record, frozen=True, kw_only=True, gc=False):
@@ -158,6 +163,8 @@ class TaskStatus(Record, frozen=True, kw_only=True, gc=False):
     port_state: PortState | None = None
     #: the engine's warnings about the container; from `features.ENGINE_WARNINGS_LEVEL` on
     warnings: tuple[str, ...] = ()
+    #: from `features.LEVEL_0_7` on
+    written: tuple[WrittenMount, ...] = ()
 
     @property
     def has_lost_port(self) -> bool:
@@ -269,6 +276,8 @@ class Task(Record, frozen=True, kw_only=True, gc=False):
     #: the *stamps* that the node must find before it starts the task: the marker files that
     #: identify the current copy of each of its volumes; from `features.STAMPS_LEVEL` on
     copies: tuple[ExpectedCopy, ...] = ()
+    #: the anonymous volumes of earlier tasks that it mounts; from `features.LEVEL_0_7` on
+    image_volumes: tuple[WrittenMount, ...] = ()
 
     @property
     def held(self) -> tuple[Attachment, ...]:

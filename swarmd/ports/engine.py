@@ -27,6 +27,16 @@ class ContainerEnd(msgspec.Struct, frozen=True, kw_only=True):
     aliases: tuple[str, ...] = ()
 
 
+class ContainerMount(msgspec.Struct, frozen=True, kw_only=True):
+    """A writable volume or bind mount of a container."""
+
+    target: str
+    #: where the host has the files
+    path: str
+    #: the name of the volume; empty for a bind mount
+    volume: str = ""
+
+
 class Container(msgspec.Struct, frozen=True, kw_only=True):
     """What the engine says of one container (`GET /containers/{id}/json`)."""
 
@@ -62,11 +72,8 @@ class Container(msgspec.Struct, frozen=True, kw_only=True):
     name_servers: tuple[str, ...] = ()
     #: ("tcp", target port, published port) as bound by the engine
     ports: tuple[tuple[str, int, int], ...] = ()
-    #: the driver of each of its volumes, by name
-    volume_drivers: Mapping[str, str] = {}
-    #: the volumes that other nodes may share (see `ContainerStatus.remote_volumes`).  The engine does
-    #: not report this; the agent fills it in
-    remote_volumes: tuple[str, ...] | None = None
+    #: the volumes and the host's folders that it can write to
+    mounts: tuple[ContainerMount, ...] = ()
 
 
 class Exec(msgspec.Struct, frozen=True, kw_only=True):
@@ -190,6 +197,11 @@ class Volume(msgspec.Struct, frozen=True, kw_only=True):
     #: The content of the volume's stamp, the file that tells which copy of the volume this is.  It is
     #: set only in a node's answer to a manager.
     stamp: bytes | None = None
+
+    @property
+    def is_plain(self) -> bool:
+        """Whether it is an ordinary directory of the engine, without a driver or options."""
+        return self.driver == "local" and not self.options
 
     @property
     def mountpoint(self) -> str:
@@ -394,6 +406,10 @@ class Engine(Protocol):
 
         Option values, which may be passwords, are left out.
         """
+        ...
+
+    async def list_remote_volumes(self) -> Sequence[str]:
+        """Return the names of the volumes that have a driver or options, as for NFS."""
         ...
 
     async def list_writers(

@@ -141,6 +141,13 @@ class VolumeFiles(Protocol):
         """
         ...
 
+    async def was_written(self, path: str, since: Timestamp) -> bool:
+        """Return whether a file at or below the path has changed since then, and is not empty.
+
+        Files on network file systems do not count.
+        """
+        ...
+
     async def create_staged(self, root: str, name: str) -> None:
         """Make a private directory for the new content of a host's path at or below `root`.
 

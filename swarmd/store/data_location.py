@@ -169,8 +169,12 @@ def locate_data(view: View, spec: ServiceSpec, slot: int) -> DataLocation:
 
 def find_awaited_volume(view: View, service: Service, slot: int) -> VolumeRecord | None:
     """Return a missing or unusable volume about which a person must decide before the slot runs."""
-    spec = view.scaled_spec(service)
-    if service.is_stopped or slot > spec.replicas or not is_sticky(spec.labels):
+    spec = view.bound_spec(service)
+    if (
+        service.is_stopped
+        or slot > view.scaled_spec(service).replicas
+        or not is_sticky(spec.labels)
+    ):
         return None
     return next(iter(locate_data(view, spec, slot).unusable), None)
 

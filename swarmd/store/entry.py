@@ -26,6 +26,7 @@ from swarmd.model.reason import Reason
 from swarmd.model.receiver import Receiver
 from swarmd.model.routing.certificate import Certificate
 from swarmd.model.service import Service, StoredSpec
+from swarmd.model.storage.binding import Binding
 from swarmd.model.storage.failover import Failover
 from swarmd.model.storage.handover import Handover
 from swarmd.model.storage.loss import Loss
@@ -74,6 +75,7 @@ class Kind(StrEnum):
     MIRROR = "mirror"
     VOLUME = "volume"
     SLOT_VOLUMES = "slot volumes"
+    BINDING = "binding"
 
 
 class _Change(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag_field="change"):
@@ -240,6 +242,13 @@ class PutSlotVolumes(_Change, frozen=True, kw_only=True, tag="sv"):
     reason: Reason | None = None
 
 
+class PutBinding(_Change, frozen=True, kw_only=True, tag="bi"):
+    """How a service is bound to its data.  From `model.features.LEVEL_0_7` on."""
+
+    record: Binding
+    reason: Reason | None = None
+
+
 class PatchTask(_Change, frozen=True, kw_only=True, tag="x"):
     """Updates a task's desired state or observed status, in about 100 bytes."""
 
@@ -281,6 +290,7 @@ Put = (
     | PutMirror
     | PutVolume
     | PutSlotVolumes
+    | PutBinding
 )
 Change = Put | PatchTask | Delete
 C = TypeVar("C", bound=Change)

@@ -7,7 +7,8 @@ it, but the managers' records do not show that, as after they were restored from
 
 from swarmd.model.cluster import BEGINNING
 from swarmd.model.node import Node
-from swarmd.model.settings import home_service
+from swarmd.model.service import Service
+from swarmd.model.settings import home_service, is_sticky
 from swarmd.model.storage.homes import NO_CHANGES, HomeChange
 from swarmd.model.storage.volumes import SHARED_HOME
 from swarmd.ports import Timestamp
@@ -72,3 +73,9 @@ def is_owner(view: View, name: str) -> bool:
     """Return whether a service of this name exists, and owns a shared home."""
     service = view.service_named(name)
     return service is not None and view.bound_spec(service).labels.get(SHARED_HOME) == name
+
+
+def is_bound(view: View, service: Service, slot: int) -> bool:
+    """Return whether the slot stays with its data, by a label or by its service's binding."""
+    binding = view.binding_of(service)
+    return is_sticky(view.bound_spec(service).labels) and (binding is None or binding.binds(slot))

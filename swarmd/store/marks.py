@@ -38,6 +38,11 @@ def with_old_copy(volume: str) -> str:
     return old_copy_label(volume)
 
 
+def with_remote_volume(volume: str) -> str:
+    """Return the mark of the nodes on which this volume has a driver or options."""
+    return f"remote volume {volume}"
+
+
 def former_home_mark(service: str) -> str:
     """Return the mark of the nodes that a slot of this service has left."""
     return f"former home of {service}"
@@ -63,6 +68,8 @@ def marks_of(node: Node) -> set[str]:
     if not node.status.engine_reachable and node.status.state is not NodeState.DOWN:
         marks.add(ENGINELESS)
     marks.update(with_name(name) for name in (node.hostname, node.spec.name) if name)
+    if node.description:
+        marks.update(map(with_remote_volume, node.description.remote_volumes))
     if node.description and node.description.tunnel_key:
         marks.add(with_tunnel_key(node.description.tunnel_key))
     return marks

@@ -26,6 +26,7 @@ from swarmd.model.task import Task
 from swarmd.store.entry import (
     Kind,
     Put,
+    PutBinding,
     PutCertificate,
     PutCluster,
     PutConfig,
@@ -294,6 +295,14 @@ ROWS: tuple[Row[Any], ...] = (
         each=lambda view: view.slot_volumes().values(),
         write=Tables.put_slot_volumes,
         delete=Tables.delete_slot_volumes,
+    ),
+    Row(
+        kind=Kind.BINDING,
+        put=PutBinding,
+        find=lambda view, object_id: view.bindings().get(object_id),
+        each=lambda view: view.bindings().values(),
+        write=Tables.put_binding,
+        delete=Tables.delete_binding,
     ),
 )
 

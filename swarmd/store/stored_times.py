@@ -24,6 +24,7 @@ from swarmd.model.payload import Config, Secret
 from swarmd.model.receiver import Incident, Receiver
 from swarmd.model.routing.certificate import Certificate
 from swarmd.model.service import AnswerCheck, Following, JobStatus, StoredSpec, Trial, UpdateStatus
+from swarmd.model.storage.binding import Binding
 from swarmd.model.storage.failover import Failover, LostWrites
 from swarmd.model.storage.handover import Handover
 from swarmd.model.storage.loss import Loss
@@ -44,7 +45,7 @@ from swarmd.store.view import View
 _EVENT_FIELDS: Mapping[type, str] = {
     Meta: "created_at updated_at",
     Cluster: "unmarked_at",
-    NodeStatus: "since renewed_at engine_lost_at",
+    NodeStatus: "since renewed_at",
     Task: "observed_at running_at created_at restarts tried_since",
     StoredSpec: "proven_at",
     AnswerCheck: "failed_at",
@@ -67,6 +68,7 @@ _EVENT_FIELDS: Mapping[type, str] = {
     MirrorCopy: "at",
     SlotVolumes: "since",
     LeftCopy: "left_at",
+    Binding: "removed_at",
     Certificate: "issued_at unused_since",
     Login: "updated_at",
     Token: "created_at used_at",

@@ -30,6 +30,7 @@ from swarmd.model.payload import Config, Payload, Secret, payload_ids
 from swarmd.model.receiver import Receiver
 from swarmd.model.routing.certificate import Certificate
 from swarmd.model.service import Service, StoredSpec
+from swarmd.model.storage.binding import Binding
 from swarmd.model.storage.failover import Failover
 from swarmd.model.storage.handover import Handover
 from swarmd.model.storage.loss import Loss
@@ -82,7 +83,8 @@ class Tables(CopyOnWrite):
         assert service.spec_version in self._specs[service.id], service.id
         self._free_virtual_ips(service.id)
         self._index_ports(service.id, self._published_ports(service))
-        self._index_groups(service.id, self.spec(service).labels)
+        self._index_groups(service.id, self.bound_spec(service).labels)
+        self._index_sources(service.id, {mount.source for mount in self.spec(service).mounts})
         self._unshare("_services")
         self._services[service.id] = service
         for vip in service.virtual_ips:
@@ -169,6 +171,7 @@ class Tables(CopyOnWrite):
         self._free_virtual_ips(service_id)
         self._index_ports(service_id, set())
         self._index_groups(service_id, {})
+        self._index_sources(service_id, set())
         self._unshare("_services", "_names")
         service = self._services.pop(service_id, None)
         if service is not None:
@@ -341,6 +344,26 @@ class Tables(CopyOnWrite):
         self._unshare("_slot_volumes")
         self._slot_volumes.pop(identity, None)
 
+    def put_binding(self, binding: Binding) -> None:
+        """Store how a service is bound to its data."""
+        self._replace_binding(binding.id, binding)
+
+    def delete_binding(self, name: str) -> None:
+        """Forget how a service was bound to its data."""
+        self._replace_binding(name, None)
+
+    def _replace_binding(self, name: str, new: Binding | None) -> None:
+        self._unshare("_bindings", "_folder_writers")
+        old = self._bindings.get(name)
+        if new:
+            self._bindings[name] = new
+        elif old:
+            del self._bindings[name]
+        old_folders, new_folders = (set(one.folders if one else ()) for one in (old, new))
+        self._reindex(self._folder_writers, name, old_folders, new_folders)
+        if service := self.service_named(name):
+            self._index_groups(service.id, self.bound_spec(service).labels)
+
     def put_failover(self, failover: Failover) -> None:
         """Add or replace the record of a slot's fail-over."""
         self._unshare("_failovers")
@@ -475,6 +498,18 @@ class Tables(CopyOnWrite):
         # An empty label means that the service is in no such group.
         self._reindex(self._in_stack, service_id, {old_stack} - {""}, {stack} - {""})
         self._reindex(self._sharers, service_id, {old_owner} - {""}, {owner} - {""})
+
+    def _index_sources(self, service_id: ServiceID, sources: set[str]) -> None:
+        """Update the index of the volumes and folders that services mount."""
+        old = self._sources_of.get(service_id, set())
+        new = sources - {""}
+        if old == new:
+            return
+        self._unshare("_mounters", "_sources_of")
+        self._sources_of[service_id] = new
+        if not new:
+            del self._sources_of[service_id]
+        self._reindex(self._mounters, service_id, old, new)
 
     def _adjust_usage(self, task: Task, sign: int) -> None:
         """Add a task to its node's usage (`sign` 1), or subtract it (-1)."""

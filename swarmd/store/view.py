@@ -39,6 +39,7 @@ from swarmd.model.routing.certificate import Certificate
 from swarmd.model.scheduling.autoscale import scaled
 from swarmd.model.service import Service, StoredSpec
 from swarmd.model.spec import Replicated, ServiceMode, ServiceSpec
+from swarmd.model.storage.binding import Binding, bind_spec
 from swarmd.model.storage.failover import Failover
 from swarmd.model.storage.handover import Handover
 from swarmd.model.storage.loss import Loss
@@ -116,6 +117,12 @@ class View:
         self._handovers: MutableMapping[str, Handover] = {}
         self._losses: MutableMapping[str, Loss] = {}
         self._slot_volumes: MutableMapping[str, SlotVolumes] = {}
+        self._bindings: MutableMapping[str, Binding] = {}
+        #: folder of a host → the bindings that have it
+        self._folder_writers: MutableMapping[str, dict[str, None]] = {}
+        #: name of a volume, or folder of a host → services that mount it
+        self._mounters: MutableMapping[str, dict[ServiceID, None]] = {}
+        self._sources_of: MutableMapping[ServiceID, set[str]] = {}
         self._failovers: MutableMapping[str, Failover] = {}
         self._mirrors: MutableMapping[str, Mirror] = {}
         self._volumes: MutableMapping[str, VolumeRecord] = {}
@@ -143,7 +150,7 @@ class View:
         self._ports_of: MutableMapping[ServiceID, set[PortKey]] = {}
         #: stack → services with its label
         self._in_stack: MutableMapping[str, dict[ServiceID, None]] = {}
-        #: the value of `swarmd.shared-home` → services with it
+        #: the owner of a shared home → services that share it
         self._sharers: MutableMapping[str, dict[ServiceID, None]] = {}
         #: service → its keys in `_in_stack` and `_sharers`
         self._groups_of: MutableMapping[ServiceID, tuple[str, str]] = {}
@@ -331,6 +338,28 @@ class View:
         """
         return self._slot_volumes
 
+    def bindings(self) -> Mapping[str, Binding]:
+        """Return how services are bound to their data, by their names.  Removed ones may be there."""
+        return self._bindings
+
+    def binding_of(self, service: Service) -> Binding | None:
+        """Return the binding of this very service, and not one that a namesake has left."""
+        binding = self._bindings.get(service.name)
+        return (
+            binding
+            if binding and binding.service_id == service.id and not binding.removed_at
+            else None
+        )
+
+    def folder_writers(self, folder: str) -> list[Binding]:
+        """Return the bindings of the services that have written to this folder of their node."""
+        return [self._bindings[name] for name in sorted(self._folder_writers.get(folder, ()))]
+
+    def mounters(self, source: str) -> list[Service]:
+        """Return the services that mount this volume or folder, sorted by name."""
+        services = (self._services[service_id] for service_id in self._mounters.get(source, ()))
+        return sorted(services, key=attrgetter("name"))
+
     def failovers(self) -> Mapping[str, Failover]:
         """Return the records of fail-overs, by home label.
 
@@ -343,7 +372,7 @@ class View:
         return self._mirrors
 
     def sharers(self, owner: str) -> list[Service]:
-        """Return the services whose label `swarmd.shared-home` is `owner`, sorted by name."""
+        """Return the services that share the home of `owner`, sorted by name."""
         services = (self._services[service_id] for service_id in self._sharers.get(owner, ()))
         return sorted(services, key=attrgetter("name"))
 
@@ -406,11 +435,18 @@ class View:
 
     def bound_spec(self, service: Service) -> ServiceSpec:
         """Return the current spec as the rules of data see it.  It is never stored or shown."""
-        return self.spec(service)
+        spec = self._specs[service.id][service.spec_version].spec
+        if service.name in self._bindings and (binding := self.binding_of(service)):
+            return bind_spec(spec, binding)
+        return spec
 
     def bound_spec_of(self, task: Task) -> ServiceSpec:
         """Return the spec that a task was made from, as the rules of data see it."""
-        return self.spec_of(task)
+        spec = self._specs[task.service_id][task.spec_version].spec
+        binding = self._bindings.get(spec.name)
+        if binding and binding.service_id == task.service_id and binding.binds(task.slot):
+            return bind_spec(spec, binding)
+        return spec
 
     # ---- tasks
 

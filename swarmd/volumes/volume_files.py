@@ -26,6 +26,7 @@ from swarmd.linux.confinement import OldKernel
 from swarmd.linux.patching import patch_files
 from swarmd.linux.peer_socket import run_connected
 from swarmd.linux.storage import staging, tar
+from swarmd.linux.storage.file_systems import list_network_file_systems
 from swarmd.linux.storage.trees import run_with_trees
 from swarmd.model.storage.stamps import MAX_STAMP_BYTES
 from swarmd.ports import Connection, Timestamp
@@ -246,6 +247,20 @@ class HostVolumeFiles:
         if ended.status and not await asyncio.to_thread(_is_absent, Path(source)):
             raise _make_error("find", ended)
         return lines[0].decode(errors="replace") if lines else ""
+
+    async def was_written(self, path: str, since: Timestamp) -> bool:
+        """See `VolumeFiles`.
+
+        The inode's time counts, because a program that unpacks files keeps their old times.  The
+        status of `find` does not, because files may vanish during the search.
+        """
+        shared = await asyncio.to_thread(list_network_file_systems)
+        skipped = [word for kind in shared for word in ("-fstype", kind, "-prune", "-o")]
+        changed = ("-type", "f", "-size", "+0", "-newerct", f"@{since / 10**9:.6f}")
+        lines: list[bytes] = []
+        argv = ("find", "-H", path, *skipped, *changed, "-printf", "changed\\n", "-quit")
+        await programs.run(argv, stdout=lines.append)
+        return bool(lines)
 
     async def create_staged(self, root: str, name: str) -> None:
         """See `VolumeFiles`."""

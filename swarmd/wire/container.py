@@ -46,6 +46,7 @@ from swarmd.model.spec import (
     Platform,
     ServiceSpec,
 )
+from swarmd.model.storage.written import with_image_volumes
 from swarmd.model.task import Task, task_name
 from swarmd.model.validation.needed_level import calls
 from swarmd.wire.container_body import (
@@ -159,6 +160,7 @@ def container_request(  # noqa: PLR0913 - all that a container depends on
     Raises InvalidArgumentError, worded for the task's Err, if a template or a security profile
     cannot be read, the engine is too old for a mount, or the node does not allow the container.
     """
+    spec = with_image_volumes(spec, task.image_volumes)
     container = _container_spec(spec)
     check_known(container.mounts, place.api_version)
     expander = Expander(template_fields(task, spec, place))

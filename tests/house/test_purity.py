@@ -28,7 +28,7 @@ WORLD = {
 
 #: Package → its modules that import one of them.
 IO = {
-    "agent": "_renewals executor homes logs loop node_local observe prober pulls session waiting",
+    "agent": "_renewals executor homes logs loop node_local observe prober pulls remote_volumes session waiting writes",
     "agent.folders": "downloads local",
     "api": "audit connections leader listen listing remote server socket_activation",
     "api.access": "discovery gate pacing task_socket",
@@ -91,7 +91,7 @@ IO = {
         "_resets arp conntrack kernel listings netlink overlay_sockets port_users rtnetlink "
         "socket_tables"
     ),
-    "linux.storage": ("_scrub_speed free_space pool pool_setup staging tar trees"),
+    "linux.storage": ("_scrub_speed file_systems free_space pool pool_setup staging tar trees"),
     "manager": (
         "announce_leader atomic_deployments autolock ca_server canary_verdicts gossip_keys "
         "branch_following leader_loops manager raft_membership role_watcher secret_keys "

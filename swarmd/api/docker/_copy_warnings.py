@@ -7,13 +7,21 @@ labels of one of them, the owner, decide the backups for all.
 
 from collections.abc import Iterator
 
+from swarmd.dispatcher.scheduler.stateful import has_one_writer
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.node import PoolState
+from swarmd.model.service import Service
 from swarmd.model.settings import BACKUP, failover_max_loss
-from swarmd.model.spec import ServiceSpec
+from swarmd.model.spec import ServiceSpec, UpdateOrder
 from swarmd.model.storage.coverage import describe_unmirrored_mounts, describe_unsaved_mounts
 from swarmd.model.storage.homes import describe_failover_cost, describe_lost_protection
-from swarmd.model.storage.volumes import MIRROR, PROTECTED, SHARED_HOME
+from swarmd.model.storage.volumes import (
+    MIRROR,
+    PROTECTED,
+    SHARED_HOME,
+    TWO_WRITERS,
+    describe_stop_first,
+)
 from swarmd.stacks.kept_protection import drop_passed_settings
 from swarmd.store.view import View
 from swarmd.volumes.repository import NO_REPOSITORY, location_of
@@ -68,3 +76,15 @@ def _list_sharers_gaps(view: View, spec: ServiceSpec) -> list[str]:
         if sharer.labels.get(SHARED_HOME) == owner and spec.name in (owner, sharer.name)
         for warning in describe_unsaved_mounts(sharer, is_owner=False)
     ]
+
+
+def describe_stopping_first(view: View, service: Service, spec: ServiceSpec) -> list[str]:
+    """Say that an update stops first for data that the spec does not show: `two_writers` cannot."""
+    binding = view.binding_of(service)
+    config = spec.update_config
+    if binding is None or config is None or config.order is not UpdateOrder.START_FIRST:
+        return []
+    paths = [*binding.folders, *(mount.target for mount in binding.image_volumes)]
+    if paths and TWO_WRITERS not in spec.labels and has_one_writer(view, service):
+        return [describe_stop_first(", ".join(paths))]
+    return []

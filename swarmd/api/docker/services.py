@@ -16,7 +16,7 @@ from swarmd.api.access.ownership import sees
 from swarmd.api.access.placement import ON_WORKERS
 from swarmd.api.access.writes import as_written, check_kept_login, lock_out_warnings
 from swarmd.api.cluster import Call, CallHandler
-from swarmd.api.docker._copy_warnings import describe_copies
+from swarmd.api.docker._copy_warnings import describe_copies, describe_stopping_first
 from swarmd.api.listing import encoded_list
 from swarmd.api.message import Request, Response
 from swarmd.api.read import Filters, read_filters, read_json, read_object_version
@@ -390,6 +390,8 @@ def _describe_change(
         warnings += describe_retry(service, new)
         warnings += describe_copies(view, stored, new)
     warnings += lock_out_warnings(view, stored, new)
+    if service and stored.task_template != new.task_template:
+        warnings += describe_stopping_first(view, service, new)
     if new.endpoint_spec and new.endpoint_spec.ports:
         warnings += describe_displaced_routes(view, new)
     warnings += _list_socket_warnings(call, stored, new)

@@ -37,7 +37,7 @@ reveal         shows the value of a generated secret
 doctor         diagnoses hosts, also outside a swarm
 doctor_report  builds the doctor's response
 _homes         chooses the nodes for a project's data
-_left_data     returns a slot to data that it has left on another node
+_left_data     finds the data that a slot has left on another node
 _chosen_copy   returns a sticky slot to a node's copy, which changes its home
 _protection    plans, sets and shows a project's protection
 _pools         enlarges a node's pool

@@ -10,7 +10,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from msgspec.structs import replace
 
 from swarmd.api import respond
+from swarmd.api.access.slots import check_slot
 from swarmd.api.cluster import Call
+from swarmd.api.extensions._left_data import find_left_data, give_up_left_data
 from swarmd.api.extensions.volumes import VolumeHandlers
 from swarmd.api.message import Response
 from swarmd.api.writes.node import put_spec
@@ -49,7 +51,10 @@ _LIST_COPIES = NextStep("see where its copies are", ("swarmd", "volume", "ls"))
 async def choose_copy(volumes: VolumeHandlers | None, call: Call) -> Response:
     """Let a sticky slot go on with a node's copy, and respond with its new and former nodes."""
     reference = call.request.params["id"]
-    node_reference = call.request.query.get("node", "")
+    check_slot(call.view, call.rights, reference)
+    left = find_left_data(call.view, reference)
+    only_left = left.left[0].node_id if left and len(left.left) == 1 else ""
+    node_reference = call.request.query.get("node", "") or only_left
 
     def decide(view: View, now: Timestamp) -> Sequence[Change]:
         service, slot, node = _find_choice(view, reference, node_reference)
@@ -59,7 +64,7 @@ async def choose_copy(volumes: VolumeHandlers | None, call: Call) -> Response:
         if not call.rights.is_root:
             raise _refuse_role(view, f"{service.name}.{slot}", node)
         _check_volumes(view, service, slot, node, inventory)
-        return _make_only_home(view, label, node, now)
+        return [*_make_only_home(view, label, node, now), *give_up_left_data(view, reference)]
 
     view = call.view
     service, slot, node = _find_choice(view, reference, node_reference)
@@ -70,7 +75,7 @@ async def choose_copy(volumes: VolumeHandlers | None, call: Call) -> Response:
         "Hostname": node.hostname,
         "FormerHostname": " and ".join(home.hostname for home in homes if home.id != node.id),
         "Volumes": [
-            volume.name for volume in list_home_volumes(view, view.spec(service), slot, node)
+            volume.name for volume in list_home_volumes(view, view.bound_spec(service), slot, node)
         ],
     }
     inventory = await volumes.collect() if volumes else {}
@@ -114,7 +119,7 @@ def _list_advised_steps(view: View, service: Service, slot: int) -> Iterator[Nex
     """Yield the steps that `status` advises for the slot's data."""
     if loss := view.losses().get(home_label(service.name, slot)):
         yield from advise_recovering(view, loss, None).steps
-    for spec in map(view.spec, sharers(view, service, slot)):
+    for spec in map(view.bound_spec, sharers(view, service, slot)):
         if advice := advise_on_doubt(view, spec, slot) or advise_on_data_wait(view, spec, slot):
             yield from advice.steps
 
@@ -153,7 +158,7 @@ def _check_volumes(
     if node.id not in inventory:
         raise UnavailableError(f"{name_of(node)} has not listed its volumes: try again")
     present_names = {volume.name for volume in inventory[node.id]}
-    home_volumes = list_home_volumes(view, view.spec(service), slot, node)
+    home_volumes = list_home_volumes(view, view.bound_spec(service), slot, node)
     # If some volumes have a record, those without one have never been written to.
     needed = [volume for volume in home_volumes if volume.record] or home_volumes
     if missing := [volume.name for volume in needed if volume.name not in present_names]:

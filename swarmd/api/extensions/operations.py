@@ -21,7 +21,7 @@ from swarmd.api.access.placement import ON_WORKERS
 from swarmd.api.access.slots import check_slot
 from swarmd.api.access.writes import check_constraints
 from swarmd.api.cluster import Call, CallHandler
-from swarmd.api.extensions._left_data import find_left_data, is_with_its_volumes
+from swarmd.api.extensions._left_data import find_left_data, give_up_left_data, is_with_its_volumes
 from swarmd.api.message import Response
 from swarmd.api.read import read_json
 from swarmd.api.writes.levels import check_level
@@ -67,7 +67,6 @@ from swarmd.store.entry import (
     PutFailover,
     PutNode,
     PutOperation,
-    PutSlotVolumes,
     level_of,
 )
 from swarmd.store.losses import (
@@ -286,8 +285,8 @@ def _give_up_writes(view: View, reference: str, now: Timestamp) -> Iterator[Chan
     mirror that is ahead of its home.  `accept` tries these changes first, because they leave the
     slot's current data as it is.
     """
-    if left := find_left_data(view, reference):
-        yield PutSlotVolumes(record=left.accept())
+    if changes := give_up_left_data(view, reference):
+        yield from changes
         return
     slot = split_slot(reference)
     if home_label(*slot) not in view.failovers() and home_label(*slot) not in view.mirrors():

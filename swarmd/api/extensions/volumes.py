@@ -206,7 +206,7 @@ class VolumeHandlers:
         if request.caller and not request.rights.is_root:
             check_exec(view, task, request.caller)
         naming = read_json(request, msgspec.json.Decoder(_Naming).decode, _Naming())
-        spec = view.spec_of(task)
+        spec = view.bound_spec_of(task)
         node = find_node(view, task.node_id)
         stack = stack_of(spec) or spec.name  # as `swarmd protect` names the stack of a lone service
         is_stack_name = naming.name.startswith(f"{stack}_{UNNAMED}") and VOLUME_NAME.fullmatch(

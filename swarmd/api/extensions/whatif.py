@@ -81,8 +81,6 @@ class Forecasting:
             *_warn_of_lost_quorum(after),
         ]
         answer = {"Services": moves, "IsExact": is_exact, "Warnings": warnings}
-        if left_data := list(_list_left_data(view, after)):
-            answer["LeftData"] = left_data
         if data_moves:
             answer["DataMoves"] = [shown(after, move) for move in data_moves]
         if call.request.flag("any-down"):
@@ -178,14 +176,6 @@ def _warn_of_left_volumes(view: View, moves: Sequence[Move]) -> Iterator[str]:
         is_bound = is_sticky(spec.labels)
         if paths := [volume.target for volume in local if not (is_bound and volume.name)]:
             yield f"{name} would move without its data in {', '.join(paths)}."
-
-
-def _list_left_data(view: View, after: View) -> Iterator[str]:
-    """Yield the slots that would start without the data that they have now."""
-    for record in after.slot_volumes().values():
-        before = view.slot_volumes().get(record.id)
-        if before and any(copy.node_id == before.node_id for copy in record.left):
-            yield record.subject
 
 
 def _read_changes(

@@ -14,6 +14,7 @@ from swarmd.model.spec import ServiceSpec
 from swarmd.model.storage.databases import find_database_volumes
 from swarmd.model.storage.volume_record import VolumeRecord
 from swarmd.model.storage.volumes import SHARED_HOME
+from swarmd.stacks.protection import list_last_specs
 from swarmd.store.entry import Change, PutSpec
 from swarmd.store.view import View
 from swarmd.store.volume_records import has_open_loss, list_kept_mounts, list_kept_names
@@ -38,7 +39,9 @@ def _check_owner(view: View, spec: ServiceSpec) -> None:
         return
     for name, stack in list_kept_names(view, spec, 1, None).items():
         owners = {
-            record.stack for record in view.volumes_named(name) if _is_at_home(view, record)
+            record.stack
+            for record in view.volumes_named(name)
+            if _is_at_home(view, record) and (is_sticky(spec.labels) or _has_labels(view, record))
         } - {""}
         if stack and owners and stack not in owners and not _is_mounted(view, stack, name):
             raise PreconditionError(
@@ -55,6 +58,15 @@ def _is_at_home(view: View, record: VolumeRecord) -> bool:
     node = view.node(record.node_id)
     is_home = node is not None and not node.homes.keys().isdisjoint(record.homes)
     return is_home or has_open_loss(view, record)
+
+
+def _has_labels(view: View, record: VolumeRecord) -> bool:
+    """Return whether labels keep the volume.  Stacks without them share a name, as in Docker."""
+    specs = list_last_specs(view, record.stack)
+    return not specs or any(
+        is_sticky(spec.labels) and record.name in list_kept_names(view, spec, 1, None)
+        for spec in specs
+    )
 
 
 def _is_mounted(view: View, stack: str, name: str) -> bool:

@@ -21,7 +21,7 @@ from swarmd.api.writes import service as service_writes
 from swarmd.api.writes.transaction import Transaction
 from swarmd.dispatcher.control.addresses import subnet_config
 from swarmd.dispatcher.control.kept_settings import add_labels, add_named_volumes, put_at_home
-from swarmd.dispatcher.control.slot_volumes import record_former_run
+from swarmd.dispatcher.control.slot_volumes import record_run
 from swarmd.dispatcher.control.slots import new_task
 from swarmd.dispatcher.local_images import may_share
 from swarmd.errors import (
@@ -216,7 +216,8 @@ def _add_service(write: Transaction, arriving: ArrivingService) -> None:
     write.add([PutSpec(record=stored), PutService(record=service)])
     for arriving_task in arriving.tasks:
         task = _build_task(write.view, service, arriving_task, write.now)
-        write.add([PutTask(record=task), *record_former_run(write.view, service, task, write.now)])
+        run = record_run(write.view, service, task, write.now, is_single=spec.replicas == 1)
+        write.add([PutTask(record=task), *run])
 
 
 def _read_spec(document: Mapping[str, Any]) -> ServiceSpec:

@@ -71,7 +71,7 @@ def _list_running_slots(node: Node) -> list[str]:
     slots = {
         home_slot(local.spec.labels, local.spec.name, local.task.slot)
         for local in tasks
-        if is_sticky(local.spec.labels)
+        if is_sticky(local.spec.labels) or local.task.copies
     }
     return [f"{service}.{number}" for service, number in sorted(slots)]
 

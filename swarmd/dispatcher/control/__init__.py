@@ -28,7 +28,9 @@ rebalance        moves tasks to nodes that have less than their share
 preempt          stops tasks of lower priority to make room
 homes            pins each slot (replica) of a sticky service to the node with its data
 kept_volumes     moves a sticky slot to the node with its data; says which copy a task must find
-slot_volumes     records which nodes have the volumes of slots that are not sticky
+bindings         binds services to their data without a label
+binding_choice   chooses how
+slot_volumes     records which nodes have the volumes of slots without a home
 restart          replaces tasks that ended
 spared           keeps the tasks of a node that is down, while nothing can replace them
 stopping         stops, starts and restarts a service on a user's order

@@ -31,7 +31,7 @@ from swarmd.model.task import Task, TaskState
 from swarmd.ports import Timestamp
 from swarmd.store.data_location import whereabouts
 from swarmd.store.entry import Change, PatchTask, PutNode, PutTask
-from swarmd.store.homes import homes_of
+from swarmd.store.homes import homes_of, is_bound
 from swarmd.store.losses import Slot, find_newest_copy, record_loss, record_new_home
 from swarmd.store.marks import WITH_OLD_COPIES
 from swarmd.store.node_data import add_homes, remove_homes, unmark_old
@@ -60,7 +60,9 @@ def bind_homes(view: View, service: Service, now: Timestamp = 0) -> Iterator[Cha
     tasks = view.tasks_of(service.id).values()
     for task in sorted(tasks, key=lambda task: (task.created_at, task.id)):
         label = label_of(view, service, task.slot)
-        if homes_of(view, label) or not may_run(view, task):
+        if homes_of(view, label) or not (
+            may_run(view, task) and is_bound(view, service, task.slot)
+        ):
             continue
         node = view.nodes()[task.node_id]
         # A former home may return with a task that it has not stopped yet.

@@ -34,7 +34,7 @@ from swarmd.model.task import Task, TaskState
 from swarmd.ports import Timestamp
 from swarmd.store.data_location import DataLocation, Verdict, locate_data
 from swarmd.store.entry import Change, PutTask
-from swarmd.store.homes import homes_of
+from swarmd.store.homes import homes_of, is_bound
 from swarmd.store.losses import end_loss
 from swarmd.store.old_rules import add_known_copies
 from swarmd.store.view import View
@@ -62,6 +62,8 @@ def follow_data(view: View, service: Service, now: Timestamp) -> Iterator[Change
             by_slot.setdefault(task.slot, []).append(task)
     reason = Reason(Cause.DATA_FOLLOWED, service.name)
     for slot, tasks in sorted(by_slot.items()):
+        if not is_bound(view, service, slot):
+            continue
         # Only the newest task's spec decides where the home is.  If two specs with different volumes
         # both counted, they could pull the home back and forth.
         newest = max(tasks, key=lambda task: (task.created_at, task.id), default=None)
@@ -267,7 +269,10 @@ def expect_copies(view: View, service: Service, now: Timestamp) -> Iterator[Chan
     tasks = view.tasks_of(service.id).values()
     reason = Reason(Cause.HOME_BOUND, service.name)
     just_placed = [
-        task for task in tasks if task.state is TaskState.ASSIGNED and task.observed_at == now
+        task
+        for task in tasks
+        if task.state is TaskState.ASSIGNED and task.observed_at == now
+        if is_bound(view, service, task.slot)
     ]
     for task in just_placed:
         spec = with_labels(view.bound_spec_of(task), labels)

@@ -3,14 +3,15 @@
 A *pass* is a pure function that decides one kind of change, such as restarting ended tasks.  A
 service is *dirty* if a change may have affected it.  The passes run in this order:
 
-    of a service:  orphan → enforce_options → track_volumes → remove_successors → renew → enforce
-                   → prove_before_canary → stop_canaries → drain → restart → replicated | global
-                   → update → prove → release_homes → end_unplaced → release → rebalance → reap
+    of a service:  orphan → bind_data → enforce_options → track_volumes → remove_successors → renew
+                   → enforce → prove_before_canary → stop_canaries → drain → restart
+                   → replicated | global → update → prove → release_homes → end_unplaced → release
+                   → rebalance → reap
     of a job:      orphan → enforce_options → schedule → retire → expire → enforce → restart
                    → replicated | global job → prove → end_unplaced → release → reap
-    across:        allocate (networks, then services and tasks) → follow_data → place → preempt
-                   → settle_spared → expect_copies → bind_homes → allocate (nodes)
-                   → unused revisions; dismiss_claims comes first
+    across:        allocate (networks) → bind_data → allocate (services and tasks) → follow_data
+                   → place → preempt → settle_spared → hand_on_volumes → expect_copies → bind_homes
+                   → allocate (nodes) → unused revisions; dismiss_claims comes first
 
 After a user's order to stop, start or restart a service, `stop_tasks` and `start_tasks` come first.
 Stopped and one-off services skip most passes.
@@ -32,6 +33,7 @@ from swarmd.dispatcher.control.allocate import (
     allocate_nodes,
     allocate_service,
 )
+from swarmd.dispatcher.control.bindings import bind_data, hand_on_volumes, release_binding
 from swarmd.dispatcher.control.canary import stop_canaries
 from swarmd.dispatcher.control.draft import Draft
 from swarmd.dispatcher.control.drain import drain
@@ -147,10 +149,12 @@ def _reconcile(draft: Draft, dirty_set: DirtySet, service_id: ServiceID, now: Ti
     draft.add(step.changes)
     service = draft.after.service(service_id)
     if service is None:
+        draft.add(release_binding(draft.after, service_id, now))
         removal_step = reap_gone(draft.after, service_id)
         draft.add(removal_step.changes)
         is_unfinished = step.is_unfinished or removal_step.is_unfinished
         return Step(wake_at=step.wake_at, is_unfinished=is_unfinished)
+    draft.add(bind_data(draft.after, service, now))
     wake = step.wake_at
     is_waiting = False
     for run_pass in (enforce_options, *_select_passes(draft.after, service)):
@@ -207,12 +211,16 @@ def _allocate_and_place(
     service = draft.after.service(service_id)
     if service is None:
         return True
+    # Another service of this round may just have got a home for one of this one's volumes.
+    draft.add(bind_data(draft.after, service, now))
     allocations = allocate_service(draft.after, service, now)
     draft.add(allocations)
     service = draft.after.service(service_id)
     assert service is not None
     draft.add(bind_homes(draft.after, service, now))  # the service may just have become sticky
-    has_volume_records = is_sticky(draft.after.spec(service).labels) and keeps_records(draft.after)
+    has_volume_records = is_sticky(draft.after.bound_spec(service).labels) and keeps_records(
+        draft.after
+    )
     if has_volume_records:
         draft.add(follow_data(draft.after, service, now))
     if usage is None and needs_usage(draft.after, service):
@@ -222,6 +230,7 @@ def _allocate_and_place(
         draft.add(preempt(draft.after, service, now))
     draft.add(settle_spared(draft.after, service))
     if has_volume_records:
+        draft.add(hand_on_volumes(draft.after, service, now))
         draft.add(expect_copies(draft.after, service, now))
     draft.add(bind_homes(draft.after, service, now))
     for node_id in _find_nodes_without_address(draft.after, service_id):

@@ -26,6 +26,7 @@ from swarmd.dispatcher.control.slots import (
 )
 from swarmd.dispatcher.control.step import CHANGE_TASKS, Portion, Step
 from swarmd.dispatcher.control.versions import slot_version
+from swarmd.dispatcher.scheduler.local_volumes import follows_volumes
 from swarmd.dispatcher.scheduler.spread import label
 from swarmd.dispatcher.scheduler.topology import domain, groupings
 from swarmd.model.node import Node
@@ -33,6 +34,7 @@ from swarmd.model.reason import Cause, Reason
 from swarmd.model.scheduling.constraints import spread_keys
 from swarmd.model.service import Service
 from swarmd.model.settings import is_one_off, is_ordered, is_stateful
+from swarmd.model.spec import ServiceSpec
 from swarmd.model.task import Task, TaskState
 from swarmd.ports import Timestamp
 from swarmd.store.entry import PutTask
@@ -73,7 +75,7 @@ def replicated(view: View, service: Service, now: Timestamp) -> Step:
                 break
         reused_numbers = frozenset(new_numbers)
         unfilled_slots = [slot for slot in unfilled_slots if slot.number not in reused_numbers]
-    if missing_count < 0 and is_stateful(view.spec(service).labels):
+    if missing_count < 0 and _keeps_lowest_slots(view.bound_spec(service)):
         surplus_slots = _iter_highest_slots(
             view,
             service,
@@ -90,6 +92,11 @@ def replicated(view: View, service: Service, now: Timestamp) -> Step:
         if not batch.takes(removal(slot), Reason(Cause.SURPLUS_REPLICA)):
             break
     return batch.step()
+
+
+def _keeps_lowest_slots(spec: ServiceSpec) -> bool:
+    """Whether a slot's number matters, as it does if the lowest has the oldest data."""
+    return is_stateful(spec.labels) or follows_volumes(spec)
 
 
 def _iter_highest_slots(

@@ -28,11 +28,12 @@ from swarmd.model.ids import NodeID
 from swarmd.model.node import Availability, Node, NodeState
 from swarmd.model.reason import Cause, Reason
 from swarmd.model.service import Service
-from swarmd.model.settings import home_label, is_one_off, is_sticky
+from swarmd.model.settings import home_label, is_one_off
 from swarmd.model.storage.volumes import home_slot
 from swarmd.model.task import EXITED, UNREACHABLE, Task, TaskState
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, PatchTask, level_of
+from swarmd.store.homes import is_bound
 from swarmd.store.view import View
 
 
@@ -54,7 +55,7 @@ def is_spared(view: View, service: Service, wanted: Sequence[Task], task: Task) 
         return False
     if spec.mode.kind.is_per_node:
         return matches(spec.constraints, node)
-    return not is_sticky(spec.labels) or _is_home(view, service, task, node)
+    return not is_bound(view, service, task.slot) or _is_home(view, service, task, node)
 
 
 def _may_return(node: Node) -> bool:

@@ -56,6 +56,7 @@ from swarmd.dispatcher.images import DEFAULT_PRE_PULL_TIMEOUT, needs_pre_pull
 from swarmd.dispatcher.scheduler.place import needs_room_of
 from swarmd.dispatcher.scheduler.quota import is_shut_out
 from swarmd.dispatcher.scheduler.readiness import waiting_for, waits
+from swarmd.dispatcher.scheduler.stateful import has_one_writer
 from swarmd.lib.golang import duration_text
 from swarmd.model.features import GOOD_VERSIONS_LEVEL, IMAGES_LEVEL
 from swarmd.model.ids import NO_NODE, TaskID
@@ -179,6 +180,10 @@ class _Update:
             self._min_running is not None and 0 < spec.replicas <= self._min_running
         )
         self._starts_first = self._config.order is UpdateOrder.START_FIRST or needs_all_replicas
+        if self._starts_first and has_one_writer(view, service):
+            self._starts_first = False
+            if needs_all_replicas:
+                self._min_running = spec.replicas - 1
 
     def step(self, work: Work, now: Timestamp) -> Step:
         """Decide the update's next changes and wake-up time."""

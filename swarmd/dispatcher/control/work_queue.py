@@ -14,6 +14,7 @@ from typing import assert_never
 from swarmd.dispatcher.control.dependents import Dependents
 from swarmd.dispatcher.control.passes import DirtySet, Plan
 from swarmd.dispatcher.scheduler.filters import priority_of
+from swarmd.dispatcher.scheduler.holders import list_sources
 from swarmd.model.ids import ServiceID
 from swarmd.model.settings import MIN_RUNNING, REBALANCE, home_label, home_service
 from swarmd.model.spec import ServiceSpec
@@ -79,11 +80,12 @@ class WorkQueue:
                 case Kind.SERVICE | Kind.SPEC:
                     self._dirty[change.service_id] = None
                     self._node_watchers.add(change.service_id)
+                    self._mark_sharers(view, change.service_id)
                 case Kind.TASK:
                     self._on_task_change(view, change)
                 case Kind.NODE:
                     self._on_node_change(view, change)
-                case Kind.VOLUME | Kind.SLOT_VOLUMES:
+                case Kind.VOLUME | Kind.SLOT_VOLUMES | Kind.BINDING:
                     self._on_volume_change(view, change)
                 case Kind.SECRET | Kind.CONFIG:
                     self._mark_payload_users(view, change)
@@ -158,14 +160,44 @@ class WorkQueue:
                 self._dirty[task.service_id] = None
         if node := view.node(change.id):
             self._mark_homes(view, change.new_homes or node.homes)
+            if not change.new_homes:  # other constraints may now allow the node
+                self._mark_mounters(view, (record.name for record in view.volumes_on(node.id)))
+                self._mark_mounters(
+                    view, node.description.remote_volumes if node.description else ()
+                )
+
+    def _mark_sharers(self, view: View, service_id: ServiceID) -> None:
+        """Mark the services dirty whose binding may depend on this one's spec, or its removal."""
+        if not (view.bindings() or view.volumes()):
+            return
+        for stored in view.specs_of(service_id).values():
+            if stored.spec.mounts or stored.spec.name in view.bindings():
+                self._mark_homes(view, [home_label(stored.spec.name, 1)])
+                self._mark_mounters(view, list_sources(stored.spec))
+
+    def _mark_mounters(self, view: View, sources: Iterable[str]) -> None:
+        """Mark the services dirty that may share a home for these volumes or folders."""
+        for source in sorted(sources):
+            if view.volumes_named(source) or view.folder_writers(source):
+                for service in view.mounters(source):
+                    self._dirty[service.id] = None
+                    if binding := view.binding_of(service):
+                        self._mark_homes(view, [home_label(binding.owner or binding.id, 1)])
 
     def _on_volume_change(self, view: View, change: Touched) -> None:
         if change.kind is Kind.SLOT_VOLUMES:
             self._mark_homes(view, [change.id])
             return
+        if change.kind is Kind.BINDING:
+            self._mark_homes(view, [home_label(change.id, 1)])
+            if binding := view.bindings().get(change.id):
+                self._mark_homes(view, [home_label(binding.owner or binding.id, 1)])
+                self._mark_mounters(view, binding.folders)
+            return
         self.release_waiting()
         if record := view.volumes().get(change.id):
             self._mark_homes(view, record.homes)
+            self._mark_mounters(view, [record.name])
         for node_id in change.copy_nodes:
             for task in view.tasks_on(node_id).values():
                 if any(copy.stamp.id == change.id for copy in task.copies):

@@ -19,6 +19,7 @@ from swarmd.dispatcher.control.addresses import free_addresses
 from swarmd.dispatcher.scheduler import refusals
 from swarmd.dispatcher.scheduler._engines import has_plugins, list_needed_plugins, matches_platform
 from swarmd.dispatcher.scheduler.constraints import matches, untolerated
+from swarmd.dispatcher.scheduler.holders import find_missing_volumes
 from swarmd.dispatcher.scheduler.lost_data import advise_restore, format_unmarking
 from swarmd.dispatcher.scheduler.port_claims import (
     find_claimant,
@@ -29,6 +30,7 @@ from swarmd.dispatcher.scheduler.port_claims import (
 from swarmd.dispatcher.scheduler.refusals import Refusal
 from swarmd.dispatcher.scheduler.resources import Free, can_claim, claim, unclaimed
 from swarmd.dispatcher.scheduler.stateful import (
+    find_data_node,
     find_other_server,
     homes,
     is_restorable,
@@ -41,11 +43,11 @@ from swarmd.dispatcher.scheduler.topology import Tally
 from swarmd.lib.memo import Memo
 from swarmd.model.containers.container_options import options_of
 from swarmd.model.containers.grants import missing_grants
-from swarmd.model.features import FIRST_LEVEL, SEGMENTS_LEVEL
+from swarmd.model.features import FIRST_LEVEL, LEVEL_0_7, SEGMENTS_LEVEL
 from swarmd.model.ids import NetworkID, NodeID, ServiceID, TaskID
 from swarmd.model.node import Node
 from swarmd.model.scheduling.constraints import Term, placement_excess, spread_keys, topology_terms
-from swarmd.model.settings import home_label, is_sticky, priority
+from swarmd.model.settings import home_label, priority
 from swarmd.model.spec import Placement, Reservations, ServiceSpec
 from swarmd.model.storage.databases import find_database_volumes
 from swarmd.model.storage.volumes import MIRROR, SHARED_HOME
@@ -101,13 +103,17 @@ def pipeline(view: View, task: Task, *, brings_data: bool = False) -> list[Filte
     spec = view.spec_of(task)
     service = view.service(task.service_id)
     # A change of labels replaces no task, so the current ones count.
-    labels = view.spec(service).labels if service else spec.labels
+    labels = view.bound_spec(service).labels if service else spec.labels
     optional = (
+        None if brings_data else _data_node_filter(view, task),
         _home_filter(view, task) or (None if brings_data else _old_copy_filter(view, task)),
         None if brings_data else _old_mount_filter(view, task),
-        None if brings_data else _server_filter(view, task, labels),
+        None if brings_data else _server_filter(view, task),
         _ready_filter(view),
-        _feature_filter(view, spec),
+        _feature_filter(
+            view, spec, has_image_volumes=view.bound_spec_of(task).mounts != spec.mounts
+        ),
+        *_list_volume_filters(view, spec),
         _encryption_filter(spec),
         _tunnel_port_filter(view, spec),
         _grants_filter(spec),
@@ -261,6 +267,37 @@ def _home_filter(view: View, task: Task) -> Filter | None:
     )
 
 
+def _data_node_filter(view: View, task: Task) -> Filter | None:
+    """Keep a task without a home on the node with its data, as that of a job."""
+    node = find_data_node(view, task)
+    if node is None:
+        return None
+    host = node.hostname or node.id
+    return Filter(
+        passes=lambda candidate: candidate.node.id == node.id,
+        explain=lambda _: f"its data is on {host}",
+        tell=lambda _: refusals.lacks_data(host),
+    )
+
+
+def _list_volume_filters(view: View, spec: ServiceSpec) -> list[Filter]:
+    """Refuse the nodes that would make up an empty local volume in place of a remote one."""
+
+    def make_filter(name: str, node_ids: set[NodeID]) -> Filter:
+        return Filter(
+            passes=lambda candidate: (
+                candidate.node.id in node_ids or candidate.node.feature_level < LEVEL_0_7
+            ),
+            explain=lambda count: (
+                f"volume {name}, which has a driver or options, is missing on {_format_nodes(count)}"
+            ),
+            tell=lambda _: refusals.lacks_volume(name),
+        )
+
+    missing = find_missing_volumes(view, spec) if spec.mounts else {}
+    return [make_filter(*item) for item in missing.items()]
+
+
 def _old_mount_filter(view: View, task: Task) -> Filter | None:
     """Refuse the nodes with an old copy that `_old_copy_filter` does not cover.
 
@@ -301,9 +338,10 @@ def _old_copy_filter(view: View, task: Task) -> Filter | None:
     )
 
 
-def _server_filter(view: View, task: Task, labels: Mapping[str, str]) -> Filter | None:
+def _server_filter(view: View, task: Task) -> Filter | None:
     """Keep a second server away from a known database's files."""
-    if not (is_sticky(labels) and find_database_volumes(view.spec_of(task))):
+    spec = view.bound_spec_of(task)
+    if not (spec.mounts and find_database_volumes(spec)):
         return None
     used_node_ids: set[NodeID] = set()
     return Filter(
@@ -352,12 +390,12 @@ def _ready_filter(view: View) -> Filter:
     )
 
 
-def _feature_filter(view: View, spec: ServiceSpec) -> Filter | None:
+def _feature_filter(view: View, spec: ServiceSpec, *, has_image_volumes: bool) -> Filter | None:
     """Require the feature level that the spec needs.
 
     Swarm has no such filter.  An older agent would ignore the options that it does not know.
     """
-    needed = feature_level_needed(spec)
+    needed = LEVEL_0_7 if has_image_volumes else feature_level_needed(spec)
     networks = (view.network(config.target) for config in spec.task_template.networks)
     if any(network and network.more_vnis for network in networks):
         needed = max(needed, SEGMENTS_LEVEL)

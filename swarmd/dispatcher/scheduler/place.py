@@ -20,7 +20,6 @@ import heapq
 import itertools
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
-from functools import partial
 
 import msgspec
 
@@ -36,7 +35,7 @@ from swarmd.dispatcher.scheduler.filters import (
     pipeline,
 )
 from swarmd.dispatcher.scheduler.load import Loads
-from swarmd.dispatcher.scheduler.local_volumes import find_volume_node, has_own_data
+from swarmd.dispatcher.scheduler.local_volumes import find_volume_node
 from swarmd.dispatcher.scheduler.partners import Pairing
 from swarmd.dispatcher.scheduler.quota import waiting_for_room
 from swarmd.dispatcher.scheduler.ranking import Ranking
@@ -125,7 +124,7 @@ def place(
         most -= len(changes)
         waiting = [task for task in waiting if task.id not in errors]
     # Each of these checks returns the tasks that must wait, with a message for each.
-    checks = ((partial(held_back, now=now), Cause.SLOT_WAITS), (waiting_for_room, Cause.QUOTA))
+    checks = ((held_back, Cause.SLOT_WAITS), (waiting_for_room, Cause.QUOTA))
     for find_waiting, cause in checks:
         messages = find_waiting(view, service, waiting)
         patches = [
@@ -465,16 +464,9 @@ def _place_with_partners(view: View, pairing: Pairing, task: Task, now: Timestam
 
 
 def _place_with_volumes(view: View, service: Service, task: Task, now: Timestamp) -> Change | None:
-    """Assign the task to the node with its slot's volumes, or return None if that refuses it.
-
-    If no other replica mounts the slot's volumes, the slot stays on that node even if its tasks
-    keep failing there.  On another node it might run, but with empty volumes.
-    """
+    """Assign the task to the node with its slot's volumes, unless that refuses it or it fails there."""
     node = find_volume_node(view, service, task.slot)
-    if node is None:
-        return None
-    may_leave = not has_own_data(view, service)
-    if may_leave and _failures(view, service, task, now)[node.id] >= FAULTS_MANY:
+    if node is None or _failures(view, service, task, now)[node.id] >= FAULTS_MANY:
         return None
     choice = Choice(candidates=1, rank=(0, 0, 0), setting=BY_VOLUME)
     placed = _confirm_node(view, msgspec.structs.replace(task, node_id=node.id, choice=choice), now)

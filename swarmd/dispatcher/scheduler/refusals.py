@@ -23,6 +23,7 @@ from swarmd.model.containers.grants import allow_flags
 from swarmd.model.networking.devices import TUNNEL_REMEDY
 from swarmd.model.node import Availability, Node, NodeState
 from swarmd.model.scheduling.constraints import Term, parse
+from swarmd.model.settings import STICKY
 from swarmd.model.spec import Platform, Reservations, kind_of
 from swarmd.store.usage import NodeUsage
 
@@ -122,6 +123,22 @@ def _advise_using_old_copy(purpose: str, args: Sequence[str]) -> str:
     cost = "it lacks the later writes"
     step = NextStep(purpose, args, cost, loses_data=True, needs_administrator=True)
     return str(Advice("", name_administrator([step])))
+
+
+def lacks_data(host: str) -> Refusal:
+    """Return the refusal of a node because another has the data that the task mounts."""
+    change = f"label the service {STICKY}=no, to run it without that data"
+    gap = Gap("volume", "the data", "no data", change, _DATA_RISK_COST)
+    return Refusal(text=f"lacks its data, which is on {host}", gaps=(gap,))
+
+
+def lacks_volume(name: str) -> Refusal:
+    """Return the refusal of a node that lacks a volume which has a driver or options elsewhere."""
+    change = f"create volume {name} there in the same way, or give the mount its options"
+    gap = Gap("volume", name, "no such volume", change, _DATA_RISK_COST)
+    return Refusal(
+        text=f"lacks volume {name}, which has a driver or options on another node", gaps=(gap,)
+    )
 
 
 def second_server(task: str) -> Refusal:

@@ -13,7 +13,12 @@ from collections.abc import Iterator, Sequence
 
 from swarmd.dispatcher.control.data_moves import find_drain_move, is_about_to_move
 from swarmd.dispatcher.control.restart import may_run
-from swarmd.dispatcher.scheduler.local_volumes import explain_volume_waits
+from swarmd.dispatcher.scheduler.holders import (
+    explain_split_data,
+    find_visited_home,
+    list_mounting_nodes,
+)
+from swarmd.dispatcher.scheduler.local_volumes import explain_volume_waits, find_awaited_node
 from swarmd.dispatcher.scheduler.lost_data import advise_if_lost, describe_loss, format_slots
 from swarmd.dispatcher.scheduler.misplaced_data import (
     advise_on_doubt,
@@ -27,17 +32,17 @@ from swarmd.model.ids import NodeID, TaskID
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.node import Availability, Node
 from swarmd.model.service import Service
-from swarmd.model.settings import failover_max_loss, home_label, is_ordered, is_sticky
+from swarmd.model.settings import TWO_WRITERS, failover_max_loss, home_label, is_ordered, is_sticky
 from swarmd.model.spec import ServiceSpec
+from swarmd.model.storage.binding import Scope
 from swarmd.model.storage.databases import share_database_files
 from swarmd.model.storage.migration import find_written_data
 from swarmd.model.storage.operation import Action, operation_id
-from swarmd.model.storage.volumes import PROTECTED, SHARED_HOME, home_slot
+from swarmd.model.storage.volumes import PROTECTED, SHARED_HOME, home_slot, replicas_share_data
 from swarmd.model.storage.writers import describe_source
 from swarmd.model.task import Task
-from swarmd.ports import Timestamp
 from swarmd.store.data_location import find_old_copies, is_lost, locate_data
-from swarmd.store.homes import homes_of
+from swarmd.store.homes import homes_of, is_bound
 from swarmd.store.losses import Slot, find_newest_copy, keeps_data, parse_slots
 from swarmd.store.old_copies import find_old_mounts
 from swarmd.store.view import View
@@ -56,23 +61,44 @@ def label_of(view: View, service: Service, slot: int) -> str:
     return make_home_label(view.bound_spec(service), slot)
 
 
+def has_one_writer(view: View, service: Service) -> bool:
+    """Whether a bound slot's next task must not start before the previous one has stopped."""
+    spec = view.bound_spec(service)
+    binding = view.binding_of(service)
+    writes = list_kept_mounts(spec) or (binding and binding.folders)
+    if not (writes and is_sticky(spec.labels)) or spec.labels.get(TWO_WRITERS) == "yes":
+        return False
+    return not replicas_share_data(spec.labels, view.scaled_spec(service).replicas)
+
+
 def homes(view: View, task: Task) -> list[Node]:
     """Return the nodes that the task's slot is bound to.  Only an operator can add a second."""
     service = view.service(task.service_id)
-    if service is None or not is_sticky(view.bound_spec(service).labels):
+    if service is None or not is_bound(view, service, task.slot):
         return []
     return homes_of(view, label_of(view, service, task.slot))
 
 
+def find_data_node(view: View, task: Task) -> Node | None:
+    """Return the node on which a task without a home has to run for its data."""
+    service = view.service(task.service_id)
+    if service is None or not view.spec(service).mounts:
+        return None
+    visited = find_visited_home(view, service)
+    return visited.node if visited else find_awaited_node(view, service, task.slot)
+
+
 def find_project_homes(view: View, service: Service) -> set[NodeID]:
-    """Return the nodes that have the project's data.
+    """Return the nodes that have the project's data, or on which others mount the service's volumes.
 
     A new home prefers them, because losing any node with its data stops the whole project.
     """
     labels = view.bound_spec(service).labels
     is_one_unit = is_compose(view.spec(service)) or PROTECTED in labels
-    if not (is_one_unit and labels.get(SHARED_HOME)):
+    if not labels.get(SHARED_HOME):
         return set()
+    if not is_one_unit:
+        return list_mounting_nodes(view, service)
     others = view.services_in(labels.get(NAMESPACE_LABEL, ""))
     return {node.id for other in others for node in homes_of(view, label_of(view, other, 1))}
 
@@ -80,12 +106,15 @@ def find_project_homes(view: View, service: Service) -> set[NodeID]:
 def old_copies(view: View, task: Task) -> list[Node]:
     """Return the nodes that a task without a home must avoid, because they may have old data."""
     service = view.service(task.service_id)
-    return find_old_copies(view, view.bound_spec(service), task.slot) if service else []
+    if service is None or not is_bound(view, service, task.slot):
+        return []
+    return find_old_copies(view, view.bound_spec(service), task.slot)
 
 
 def is_placed_by_slot(view: View, task: Task) -> bool:
     """Return whether the nodes that fit the task may differ from those of other slots."""
-    return bool(homes(view, task) or old_copies(view, task) or find_old_mounts(view, task))
+    is_tied = homes(view, task) or find_data_node(view, task)
+    return bool(is_tied or old_copies(view, task) or find_old_mounts(view, task))
 
 
 def slot_of(view: View, task: Task) -> Slot:
@@ -100,9 +129,7 @@ def is_restorable(view: View, task: Task) -> bool:
     return keeps_data(view, slot) and is_lost(view, slot) and bool(find_newest_copy(view, slot))
 
 
-def held_back(
-    view: View, service: Service, pending: Sequence[Task], now: Timestamp = 0
-) -> dict[TaskID, str]:
+def held_back(view: View, service: Service, pending: Sequence[Task]) -> dict[TaskID, str]:
     """Return the pending tasks that must not be placed yet, each with what it waits for."""
     labels = view.bound_spec(service).labels
     reasons = {}
@@ -125,7 +152,8 @@ def held_back(
         reasons |= {
             task.id: reason
             for task in pending
-            if (reason := _explain_home_wait(view, service, task))
+            if is_bound(view, service, task.slot)
+            and (reason := _explain_home_wait(view, service, task))
         }
         # A slot without a home must not take the room on a node to which another slot is about to
         # return.
@@ -145,7 +173,10 @@ def held_back(
             for task in pending
             if _needs_former_home(view.bound_spec_of(task), view.bound_spec(service))
         }
-    reasons = explain_volume_waits(view, service, pending, now or view.time) | reasons
+        reasons |= {
+            task.id: reason for task in pending if (reason := _explain_visit_wait(view, service))
+        }
+    reasons = explain_volume_waits(view, service, pending) | reasons
     reasons |= {
         task.id: _WAITING_FOR_PREVIOUS for task in pending if _is_obsolete_successor(view, task)
     }
@@ -156,6 +187,21 @@ def held_back(
             if (reason := _explain_operation_wait(view, service, task))
         }
     return reasons
+
+
+def _explain_visit_wait(view: View, service: Service) -> str:
+    """Say why a job cannot run at the home whose data it mounts, or return ""."""
+    visited = find_visited_home(view, service)
+    if visited is None:
+        return ""
+    if visited.node is None:
+        return f"waiting for volume {visited.source}, which has lost its node: see `swarmd status`"
+    owner = visited.owner.name if visited.owner else ""
+    for action in Action:
+        operation = view.open_operations().get(operation_id(owner, 1, action))
+        if operation and operation.holds_slot:
+            return f"waiting for the {operation.title}"
+    return explain_split_data(view, service, visited.node)
 
 
 def _needs_former_home(old: ServiceSpec, current: ServiceSpec) -> bool:
@@ -218,8 +264,7 @@ def find_other_server(view: View, task: Task, node_id: NodeID) -> str:
     for other in view.tasks_on(node_id).values():
         if other.id != task.id and other.takes_room:
             spec = view.bound_spec_of(other)
-            is_own_slot = (other.service_id, other.slot) == (task.service_id, task.slot)
-            if not is_own_slot and share_database_files(view.bound_spec_of(task), spec):
+            if share_database_files(view.bound_spec_of(task), spec):
                 specs = (spec, view.bound_spec_of(task))
                 stacks = {other_spec.labels.get(NAMESPACE_LABEL) for other_spec in specs}
                 return other.short_name(spec.name) if len(stacks) == 1 else "another stack's server"
@@ -316,6 +361,16 @@ def _explain_home_wait(view: View, service: Service, task: Task) -> str:
     # After a restore, only the node knows whether its data is still the newest.
     if silent := [node for node in nodes if node.is_ready and view.contact.is_silent(node.id)]:
         return f"waiting for {silent[0].hostname} to report: it has the data of replica {task.slot}"
+    spec = with_labels(view.bound_spec_of(task), view.bound_spec(service).labels)
+    return (
+        _explain_previous_task(view, service, task, nodes)
+        or _explain_other_home(view, service, nodes)
+        or explain_data_wait(view, spec, task.slot)
+    )
+
+
+def _explain_previous_task(view: View, service: Service, task: Task, nodes: Sequence[Node]) -> str:
+    """Say that the slot's previous task still runs at its home, or return ""."""
     # Compare names, because the previous task may belong to a service that was removed and created
     # again.
     is_in_use = any(
@@ -326,5 +381,19 @@ def _explain_home_wait(view: View, service: Service, task: Task) -> str:
         for node in nodes
         for other in view.tasks_on(node.id).values()
     )
-    spec = with_labels(view.bound_spec_of(task), view.bound_spec(service).labels)
-    return _WAITING_FOR_PREVIOUS if is_in_use else explain_data_wait(view, spec, task.slot)
+    if is_in_use:
+        return _WAITING_FOR_PREVIOUS
+    if has_one_writer(view, service) and any(
+        other.slot == task.slot and other.is_wanted and may_run(view, other)
+        for other in view.tasks_of(service.id).values()
+    ):
+        return f"{_WAITING_FOR_PREVIOUS}, because the label {TWO_WRITERS} is not set"
+    return ""
+
+
+def _explain_other_home(view: View, service: Service, nodes: Sequence[Node]) -> str:
+    """Say which volume of a service without labels is at another home than its own, or return ""."""
+    binding = view.binding_of(service)
+    if binding is None or binding.scope is not Scope.SHARED or is_sticky(view.spec(service).labels):
+        return ""
+    return explain_split_data(view, service, nodes[0]) if len(nodes) == 1 else ""

@@ -10,5 +10,6 @@ _scrub_speed  limits how fast a pool is scrubbed
 tar           packs and unpacks a volume
 trees         the Tree port: single files of a volume
 staging       replaces the content of a host's folder, and follows no link
+file_systems  tells which file systems keep their files on the network
 free_space    tells whether a disk is nearly full, and makes btrfs free deleted files at once
 """

@@ -31,7 +31,7 @@ Indexes = Mapping[str, Sequence[Manifest]]
 def list_nodes(view: View, service: Service) -> list[Node]:
     """Return the nodes on which the service can run, now or when they are back."""
     spec = view.scaled_spec(service)
-    if is_sticky(spec.labels) and spec.slots:
+    if is_sticky(view.bound_spec(service).labels) and spec.slots:
         slots = range(1, spec.slots + 1)
         homes = [homes_of(view, label_of(view, service, slot)) for slot in slots]
         if all(homes):

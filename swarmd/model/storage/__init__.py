@@ -27,7 +27,9 @@ Where the data is:
     data_labels    the labels that show a node's homes and old copies
     volume_record  the record of a kept volume, with its copies on all nodes
     stamps         the format of a stamp, and when a node lets a task start on a copy
-    slot_volumes   the nodes on which a slot that is not sticky has written to volumes
+    binding        how a service is bound to its data without a label
+    written        the folders and anonymous volumes that hold data once they are written
+    slot_volumes   the node on which a slot without a home has its volumes
     volume_list    the volumes of all nodes, as the API shows them
     places         the homes and old copies, as the API shows them
     home_choice    chooses the node for each group of a project's services that share data

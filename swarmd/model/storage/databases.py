@@ -63,6 +63,9 @@ _DATABASES = (
         images=("redis", "valkey"),
     ),
 )
+#: The images and programs of servers that write their `VOLUME` unasked, but mostly serve as caches.
+_CACHES = ("redis", "redis-server", "valkey", "valkey-server", "keydb", "dragonfly", "varnish")
+_PERSISTENCE = re.compile(r"""--appendonly[ =]["']?yes|--save[ =]["']?[1-9]""")
 #: From version 18 on, PostgreSQL's image keeps the files in `docker` below this folder.
 _VERSION_FOLDER = re.compile(r"/var/lib/postgresql/(1[89]|[2-9]\d)(?=(/docker)?$)")
 _DIRECTORY_OPTIONS = ("-D", "--datadir", "--dbpath", "--dir")
@@ -97,15 +100,28 @@ def share_database_files(first: ServiceSpec, second: ServiceSpec) -> bool:
     )
 
 
+def is_cache(spec: ServiceSpec) -> bool:
+    """Whether the spec runs a known cache, and its command does not ask it to keep its data."""
+    container = spec.task_template.container_spec
+    if container is None:
+        return False
+    words = [*container.command, *container.args]
+    names = {_get_image_name(spec), _get_program(_drop_entry_point(words))}
+    return not names.isdisjoint(_CACHES) and not _PERSISTENCE.search(" ".join(words))
+
+
+def _get_image_name(spec: ServiceSpec) -> str:
+    # After a take-over, or `up` of a local image, the spec may have only the image's id.
+    is_id = _IMAGE_ID.fullmatch(spec.image)
+    return image_basename(spec.labels.get(STACK_IMAGE_LABEL, "") if is_id else spec.image)
+
+
 def list_database_directories(spec: ServiceSpec) -> Sequence[str]:
     """Return where the spec's server may keep its files, or nothing if it is not a known one."""
     container = spec.task_template.container_spec
     if container is None:
         return ()
-    # After a take-over, or `up` of a local image, the spec may have only the image's id.
-    is_id = _IMAGE_ID.fullmatch(container.image)
-    reference = spec.labels.get(STACK_IMAGE_LABEL, "") if is_id else container.image
-    image = image_basename(reference)
+    image = _get_image_name(spec)
     command = _drop_entry_point([*container.command, *container.args])
     for programs, directories, images in _DATABASES:
         is_script = image in images and _get_program(command) in _SHELLS

@@ -17,10 +17,12 @@ VOLUME_NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]{1,200}")
 
 Spec: TypeAlias = Mapping[str, Any]
 
+STICKY = "swarmd.sticky"
 SHARED_HOME = "swarmd.shared-home"
 DUMP_COVERS = "swarmd.dump-covers"
 FAILOVER_MAX_LOSS = "swarmd.failover-max-loss"
 MIRROR = "swarmd.mirror"
+TWO_WRITERS = "swarmd.two-writers"
 #: Marks the services of a stack that `swarmd protect` covers; see `protection`.
 PROTECTED = "io.swarmd.protected"
 #: Marks a service that is sticky although its stack file does not say so.  It has its home from
@@ -113,18 +115,30 @@ def replicas_share_data(labels: Mapping[str, str], replicas: int) -> bool:
     return bool(labels.get(SHARED_HOME)) and replicas > 1
 
 
+def describe_stop_first(data: str) -> str:
+    """Return the notice that an update does not follow the order start-first."""
+    return (
+        f"the old task stops before the new one starts, in spite of start-first, because both "
+        f"would write to {data}. If that is safe, add the label {TWO_WRITERS}=yes"
+    )
+
+
 def two_writers(spec: Spec) -> Iterator[str]:
     """Yield a warning for each volume that two tasks would write to, where one is expected."""
+    labels = spec.get("Labels") or {}
     orders = [spec.get(key, {}).get("Order") for key in ("UpdateConfig", "RollbackConfig")]
     replicas = spec.get("Mode", {}).get("Replicated", {}).get("Replicas") or 0
-    is_shared = replicas_share_data(spec.get("Labels") or {}, replicas)
-    overlaps_only_in_updates = "start-first" in orders and not is_shared
+    is_allowed = labels.get(TWO_WRITERS) == "yes" or replicas_share_data(labels, replicas)
+    may_be_bound = "Replicated" in spec.get("Mode", {}) and labels.get(STICKY) != "no"
     for volume in volumes(spec):
-        if volume.keeps_data and volume.is_local and overlaps_only_in_updates:
-            yield (
-                f"with start-first, the old and the new task can write to volume {volume.name} at "
-                "once, which damages a database: use the order stop-first, or mount it read-only"
-            )
+        if volume.keeps_data and volume.is_local and "start-first" in orders and not is_allowed:
+            if may_be_bound and (replicas <= 1 or ".Task.Slot" in volume.name):
+                yield describe_stop_first(f"volume {volume.name}")
+            else:
+                yield (
+                    f"with start-first, the old and the new task can write to volume {volume.name} "
+                    "at once, which damages a database: use the order stop-first, or mount it read-only"
+                )
         if ".Task.Slot" in volume.name and volume.device and ".Task." not in volume.device:
             yield (
                 f"the volumes {volume.name} all have the device {volume.device}, so the slots "

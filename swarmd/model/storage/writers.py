@@ -83,15 +83,16 @@ def is_system_path(path: str) -> bool:
     return is_system or path.endswith(".sock")
 
 
-def _holds_data(source: str) -> bool:
+def holds_data(source: str) -> bool:
+    """Whether a volume or a normalised path may hold data, and is not for sockets or the system."""
     is_for_sockets = any(is_within(source, tree) for tree in _SOCKET_TREES)
     return not (source.startswith("/") and (is_for_sockets or is_system_path(source)))
 
 
 def find_shared_source(own: Iterable[str], others: Collection[str]) -> str:
     """Return the first of `own` that has files in common with one of `others`, or ""."""
-    for source in filter(_holds_data, own):
-        for other in filter(_holds_data, others):
+    for source in filter(holds_data, own):
+        for other in filter(holds_data, others):
             if is_within(source, other) or is_within(other, source):
                 return source
     return ""
@@ -109,7 +110,7 @@ def excludes(labels: Mapping[str, str], project: str) -> bool:
 def needs_guard(spec: ServiceSpec) -> bool:
     """Whether the spec's tasks can have a conflict at all."""
     return excludes(spec.labels, spec.labels.get(NAMESPACE_LABEL, "")) and any(
-        mount.source and not mount.read_only and _holds_data(mount.source) for mount in spec.mounts
+        mount.source and not mount.read_only and holds_data(mount.source) for mount in spec.mounts
     )
 
 

@@ -28,6 +28,7 @@ from swarmd.model.settings import (
     STICKY,
     TIME_ZONE,
     TIMETABLE,
+    TWO_WRITERS,
     check_settings,
     is_autoscaled,
     is_stateful,
@@ -301,10 +302,12 @@ def _check_stateful(spec: ServiceSpec) -> None:
 
 
 def _may_overlap(spec: ServiceSpec) -> bool:
-    """Whether a sticky service may use start-first, because its replicas share their data anyway.
+    """Whether a sticky service may use start-first, because its data bears several writers.
 
     Such a service may also be scaled to zero by hand.
     """
+    if spec.labels.get(TWO_WRITERS) == "yes":
+        return True
     if spec.replicas == 0:
         return bool(spec.labels.get(SHARED_HOME)) and not is_autoscaled(spec.labels)
     return replicas_share_data(spec.labels, spec.replicas)

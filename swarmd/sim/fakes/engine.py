@@ -6,6 +6,7 @@ import io
 import json
 import tarfile
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Collection, Mapping, Sequence
+from itertools import starmap
 
 import msgspec
 
@@ -24,7 +25,7 @@ from swarmd.ports import (
     Volume,
 )
 from swarmd.ports.compose import ComposeContainer, Writes
-from swarmd.ports.engine import EngineImage, Exec, Writer
+from swarmd.ports.engine import ContainerMount, EngineImage, Exec, Writer
 from swarmd.sim.fakes.engine_requests import CreateRequest
 from swarmd.sim.fakes.engine_state import BROKEN, EngineState, archive_of, fate_of, volume_path
 from swarmd.wire.bridge import BRIDGE_OPTION
@@ -125,7 +126,15 @@ class SimEngine:
         state.check_sources(sources)
         mounted = {mount.target for mount in parsed.host_config.mounts if mount.source}
         declared = state.registry.list_volumes(parsed.image)
-        sources += tuple(map(state.add_anonymous_volume, sorted(set(declared) - mounted)))
+        anonymous = {
+            path: state.add_anonymous_volume(path) for path in sorted(set(declared) - mounted)
+        }
+        sources += tuple(anonymous.values())
+        writable = {
+            mount.target: mount.source
+            for mount in parsed.host_config.mounts
+            if mount.source and not mount.read_only
+        }
         networks = parsed.networking_config.endpoints_config or {}
         container = Container(
             id=state.new_id(),
@@ -134,6 +143,7 @@ class SimEngine:
             status="created",
             image=parsed.image,
             image_id=state.image_ids.get(parsed.image, ""),
+            mounts=tuple(starmap(_describe_mount, (writable | anonymous).items())),
             addresses={
                 name: endpoint.ipam.ipv4 if endpoint.ipam else ""
                 for name, endpoint in networks.items()
@@ -344,6 +354,10 @@ class SimEngine:
         """As `Engine.list_volumes`."""
         return [self._with_users(volume) for volume in (await self._call()).volumes.values()]
 
+    async def list_remote_volumes(self) -> Sequence[str]:
+        """As `Engine.list_remote_volumes`.  It takes no time."""
+        return sorted(name for name, volume in self._state.volumes.items() if not volume.is_plain)
+
     async def list_writers(
         self, cluster_id: str, *, with_stopped: bool = False
     ) -> Sequence[Writer]:
@@ -543,3 +557,9 @@ def _load_built(state: EngineState, data: bytes) -> str:
     state.built[name] = (config, *layers)
     state.loaded.append(len(data))
     return name
+
+
+def _describe_mount(target: str, source: str) -> ContainerMount:
+    if source.startswith("/"):
+        return ContainerMount(target=target, path=source)
+    return ContainerMount(target=target, path=volume_path(source), volume=source)

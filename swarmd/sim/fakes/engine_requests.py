@@ -38,6 +38,7 @@ class _Mount(msgspec.Struct, rename="pascal", frozen=True):
 
     source: str = ""
     target: str = ""
+    read_only: bool = False
     volume_options: _VolumeOptions = _VolumeOptions()
 
 

@@ -244,6 +244,11 @@ class SimVolumeFiles(Programs):
         del source, since
         return ""
 
+    async def was_written(self, path: str, since: Timestamp) -> bool:
+        """See `VolumeFiles`.  Writes have no times, so each one counts.  It takes no time."""
+        del since
+        return bool(self._state.directories.get(path))
+
     async def create_staged(self, root: str, name: str) -> None:
         """See `VolumeFiles`."""
         (await self._work())[f"{root}{_STAGED}{name}"] = ()

@@ -30,7 +30,7 @@ from swarmd.model.task import Task
 from swarmd.ports import Volume
 from swarmd.store.data_location import is_old_copy
 from swarmd.store.find import refer_to_node
-from swarmd.store.homes import homes_of, is_owner
+from swarmd.store.homes import homes_of, is_bound, is_owner
 from swarmd.store.view import View
 from swarmd.store.volume_records import (
     list_kept_mounts,
@@ -230,9 +230,13 @@ class HomeFinder:
 
     def _describe_anonymous(self, service: Service, named: Sequence[NamedVolume]) -> Iterator[str]:
         named_paths = {volume.path for volume in named if volume.service == service.name}
-        for path in sorted(
-            {volume.target for volume, _ in self._list_anonymous(service)} - named_paths
-        ):
+        binding = self._view.binding_of(service)
+        kept_paths = {mount.target for mount in binding.image_volumes} if binding else set()
+        if not (named or list_kept_mounts(self._view.spec(service))):
+            for path in sorted(kept_paths):
+                yield f"{path} of {service.name}, an anonymous volume. Mount a named one there."
+        anonymous_paths = {volume.target for volume, _ in self._list_anonymous(service)}
+        for path in sorted(anonymous_paths - named_paths - kept_paths):
             yield (
                 f"{path} of {service.name}, where each new task starts empty, also one that this "
                 "command starts. If it keeps data there, mount a named volume."
@@ -305,7 +309,9 @@ class HomeFinder:
         That is the node of its tasks or its earlier home, or else the only node with its volumes.
         """
         view = self._view
-        labels = [make_home_label(spec, slot) for spec in specs if is_sticky(spec.labels)]
+        services = filter(None, (view.service_named(spec.name) for spec in specs))
+        bound = [view.bound_spec(service) for service in services if is_bound(view, service, slot)]
+        labels = [make_home_label(spec, slot) for spec in bound]
         for loss in filter(None, map(view.losses().get, labels)):
             if not (loss.is_accepted or homes_of(view, loss.id)):
                 raise _make_refusal(specs, f"{loss.subject} has lost its data. See `swarmd status`")

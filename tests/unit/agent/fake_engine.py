@@ -243,7 +243,11 @@ class FakeEngine:
         await self._enter("kill_container")
         self.machine.kill(container_id, signal)
 
-    async def remove_container(self, container_id: str) -> None:
+    async def list_remote_volumes(self) -> list[str]:
+        return []
+
+    async def remove_container(self, container_id: str, *, keeps_volumes: bool = False) -> None:
+        assert not keeps_volumes
         await self._enter("remove_container")
         self.machine.remove(container_id)
 

@@ -18,8 +18,8 @@ PER_SLOT = "volumes: [{type: volume, source: data, target: /d, per: slot}]"
 STICKY = f"{DATA}, deploy: {{labels: {{swarmd.sticky: 'yes'}}}}"
 
 
-def placed(constraint: str) -> str:
-    return f"{DATA}, deploy: {{placement: {{constraints: ['{constraint}']}}}}"
+def placed(constraint: str, replicas: int = 2) -> str:
+    return f"{DATA}, deploy: {{replicas: {replicas}, placement: {{constraints: ['{constraint}']}}}}"
 
 
 def notes(*services: str, volume: str = "{}") -> list[str]:
@@ -31,7 +31,7 @@ def notes(*services: str, volume: str = "{}") -> list[str]:
 @pytest.mark.parametrize(
     "keys",
     [
-        DATA,
+        f"{DATA}, deploy: {{replicas: 2}}",
         placed("node.role==manager"),
         placed("node.labels.disk!=hdd"),
         placed("node.labels.disk UNIQUE"),
@@ -48,6 +48,9 @@ def test_a_task_that_can_leave_its_volume_is_told_to_be_sticky(keys: str) -> Non
 @pytest.mark.parametrize(
     "services",
     [
+        [DATA],
+        [DATA, "volumes: ['data:/d:ro']"],
+        [placed("node.hostname==db1", 1), DATA],
         [STICKY],
         [PER_SLOT],
         [placed("node.hostname == db1")],
@@ -70,16 +73,22 @@ def test_what_stays_with_its_data_or_has_none_gets_no_note(services: list[str]) 
 @pytest.mark.parametrize(
     "services",
     [
-        [DATA, "volumes: ['data:/d:ro']"],
+        [placed("node.role==worker"), "volumes: ['data:/d:ro']"],
         [STICKY, STICKY],
-        [placed("node.hostname==db1"), placed("node.hostname==db2")],
-        [placed("node.hostname==db1"), DATA],
+        [placed("node.hostname==db1", 1), placed("node.hostname==db2", 1)],
     ],
 )
 def test_services_that_share_a_local_volume_must_share_a_node(services: list[str]) -> None:
     (note,) = notes(*services)
     assert "each node has its own: constrain them all to the node with the data" in note
     assert notes(*services, volume=NFS) == []
+
+
+def test_a_single_replica_is_told_that_it_stops_first_unless_its_data_bears_two_writers() -> None:
+    keys = f"{DATA}, deploy: {{update_config: {{order: start-first}}}}"
+    (note,) = notes(keys)
+    assert "in spite of start-first" in note
+    assert notes(keys.replace("deploy: {", "deploy: {labels: [swarmd.two-writers=yes], ")) == []
 
 
 @pytest.mark.parametrize("config", ["update_config", "rollback_config"])

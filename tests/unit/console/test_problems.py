@@ -161,7 +161,7 @@ async def test_only_an_advised_step_is_taken_and_only_as_it_was_planned(
     assert not [request for request in daemon.requests if "/losses/" in request.path]
     has_problems(daemon, left)
     _, refusal = await page.call("/api/losses/apply", planned)
-    assert refusal["message"].startswith("db.1 has left no data behind"), "the daemon's answer"
+    assert refusal["message"].startswith("service db is not sticky"), "the daemon's answer"
     (sent,) = (request for request in daemon.requests if "/losses/" in request.path)
     assert (sent.path, sent.query) == ("/swarmd/losses/db.1/return", {"node": "n1"})
 

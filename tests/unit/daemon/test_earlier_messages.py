@@ -18,6 +18,8 @@ from tests.unit.daemon.helpers.earlier_state import changed
 VERSIONS = [folder for folder in RECORDED if (folder / MESSAGES).exists()]
 #: A decoder or a type by the name that a recording has for it → its present name.
 RENAMED: dict[str, str] = {}
+#: The fields that nothing reads any more, and that a decoder skips.
+RETIRED = (".RemoteVolumes: ", ".EngineLostAt: ", ".IsReturning: ")
 RAFT = "swarmd.raft.messages:decode"
 DECODERS = (
     "swarmd.net.rpc:decode_question",
@@ -60,6 +62,7 @@ def test_each_message_means_what_it_meant(version, decoder):
         f"{message['call']} {message['type']}{difference}"
         for message in messages
         for difference in changed(message["value"], describe(decode(message)))
+        if not any(field in difference for field in RETIRED)
     }
     assert messages
     assert differences == set()

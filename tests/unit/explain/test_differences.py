@@ -262,11 +262,15 @@ def test_a_volume_that_stays_on_its_node_is_told_as_the_task_leaves_it() -> None
         Mount(type="bind", source="/etc", target="/etc"),
     )
     cluster = Cluster(nodes=2)
-    first = spec(1, container_spec=ContainerSpec(image="one", mounts=mounts))
+    container = ContainerSpec(image="one", mounts=mounts)
+    first = spec(1, container_spec=container, labels={"swarmd.sticky": "no"})
     cluster.ask(first)
     cluster.pass_time(60)
     assert (
-        told(cluster, msgspec.structs.replace(first, labels={"a": "b"}))["web"].left_volumes == ()
+        told(cluster, msgspec.structs.replace(first, labels={**first.labels, "a": "b"}))[
+            "web"
+        ].left_volumes
+        == ()
     )
     (place,) = cluster.nodes_of()
     template = msgspec.structs.replace(

@@ -84,7 +84,7 @@ async def test_each_host_has_a_row_with_the_worst_first() -> None:
     cluster.deploy(spec(3))
     cluster.deploy(spec(None, name="agent"))
     cluster.deploy(spec(1, name="gpu", placement=constraints("node.hostname==host-n3")))
-    cluster.deploy(spec(1, name="files", container_spec=DATA))
+    cluster.deploy(spec(1, name="files", container_spec=DATA, labels={STICKY: "no"}))
     back_up(cluster)
     assert format_failures((await ask(cluster))["Hosts"]) == TABLE
 
@@ -93,7 +93,7 @@ async def test_each_host_has_a_row_with_the_worst_first() -> None:
 TABLE = """\
 HOST      WHAT STOPS       FOR HOW LONG                         LOST WITH THE HOST
 host-n1   db.1             until the host is back, or you act   writes since its backup, 2 hours ago
-          files            15s, then it runs elsewhere          its data in /data
+          files            seconds, then it runs elsewhere      its data in /data
           web (1 of 3)     seconds, then it runs elsewhere      nothing
           agent (1 of 3)   until the host is back (global)      nothing
 host-n2   cache.1          5m, then it starts empty             all its data: it has no backup

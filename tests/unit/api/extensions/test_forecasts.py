@@ -12,7 +12,7 @@ async def test_whatif_warns_of_a_lost_quorum(api: Api) -> None:
 
 
 async def test_whatif_warns_of_data_that_stays_behind(api: Api) -> None:
-    spec = service("db", 1)
+    spec = service("db", 1) | {"Labels": {"swarmd.sticky": "no"}}
     mount = {"Type": "volume", "Source": "data", "Target": "/data"}
     spec["TaskTemplate"]["ContainerSpec"]["Mounts"] = [mount]
     await api.create(spec)

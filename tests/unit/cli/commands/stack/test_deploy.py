@@ -346,7 +346,9 @@ def test_a_volume_that_a_task_can_leave_is_warned_of_among_several_nodes(
     cli: Cli, tmp_path: Path, nodes: int
 ) -> None:
     path = tmp_path / "compose.yml"
-    path.write_text("services: {db: {image: x, volumes: ['data:/d']}}\nvolumes: {data: }")
+    path.write_text(
+        "services: {db: {image: x, volumes: ['data:/d'], deploy: {replicas: 2}}}\nvolumes: {data: }"
+    )
     deployable(cli)
     cli.answers({"GET /info": {"Swarm": INFO["Swarm"] | {"Nodes": nodes}}})
     ran = cli("stack", "deploy", "-c", str(path), "--resolve-image", "never", "shop")

@@ -1,0 +1,84 @@
+"""Decides which mounts hold data only once a task has written to them.
+
+A spec does not tell whether a folder of the host or an image's `VOLUME` holds data: many are only
+read.  So the task's node watches them, and reports those in which a file has changed.
+"""
+
+import posixpath
+import re
+from collections.abc import Iterable, Sequence
+
+from msgspec.structs import replace
+
+from swarmd.model.containers.container_options import options_of
+from swarmd.model.deployment.project import is_compose
+from swarmd.model.settings import STICKY, is_one_off
+from swarmd.model.spec import ModeKind, Mount, ServiceSpec
+from swarmd.model.storage.databases import is_cache
+from swarmd.model.storage.volumes import clean_paths
+from swarmd.model.storage.writers import is_within
+from swarmd.model.task import WrittenMount
+
+#: The name that the engine gives an anonymous volume.
+ANONYMOUS = re.compile("[0-9a-f]{64}")
+#: An image's `VOLUME` in one of these holds nothing that must outlast its container.
+_SCRATCH_TREES = ("/tmp", "/var/tmp", "/run", "/var/run", "/var/cache", "/var/log")  # noqa: S108
+_MAX_MOUNTS = 64
+_MAX_TARGET_CHARS = 1024
+
+
+def may_be_bound(spec: ServiceSpec) -> bool:
+    """Whether the leader may bind the service to its data.  `swarmd up` does that by labels."""
+    return (
+        spec.mode.kind is ModeKind.REPLICATED
+        and spec.labels.get(STICKY) != "no"
+        and not (is_one_off(spec.labels) or is_compose(spec))
+    )
+
+
+def find_mount(spec: ServiceSpec, target: str) -> Mount | None:
+    """Return the spec's mount at a normalised path."""
+    return next(
+        (mount for mount in spec.mounts if posixpath.normpath(mount.target) == target), None
+    )
+
+
+def is_anonymous(spec: ServiceSpec, target: str) -> bool:
+    """Whether the spec names nothing to mount at this path, so that a volume there is anonymous."""
+    mount = find_mount(spec, target)
+    return mount is None or (mount.type == "volume" and not mount.source)
+
+
+def keeps_anonymous_volume(spec: ServiceSpec, target: str) -> bool:
+    """Whether what a task writes to an anonymous volume at this path counts as its data."""
+    if options_of(spec).volumes_from or not is_anonymous(spec, target):
+        return False
+    if find_mount(spec, target):  # the user has asked for this volume
+        return True
+    return not (is_cache(spec) or any(is_within(target, tree) for tree in _SCRATCH_TREES))
+
+
+def with_image_volumes(spec: ServiceSpec, kept: Sequence[WrittenMount]) -> ServiceSpec:
+    """Return the spec with the anonymous volumes of earlier tasks, mounted by their names."""
+    container = spec.task_template.container_spec
+    names = {mount.target: mount.volume for mount in kept if is_anonymous(spec, mount.target)}
+    if container is None or not names:
+        return spec
+    mounts = [mount for mount in spec.mounts if posixpath.normpath(mount.target) not in names]
+    for target, name in names.items():
+        anonymous = find_mount(spec, target) or Mount(type="volume", target=target)
+        mounts.append(replace(anonymous, source=name))
+    container = replace(container, mounts=tuple(mounts))
+    return replace(spec, task_template=replace(spec.task_template, container_spec=container))
+
+
+def select_valid(reported: Iterable[WrittenMount]) -> tuple[WrittenMount, ...]:
+    """Return those of a node's findings that are safe to store, and to mount in later tasks."""
+    valid = [
+        mount
+        for mount in reported
+        if len(mount.target) <= _MAX_TARGET_CHARS and mount.target.isprintable()
+        if clean_paths([mount.target]) == (mount.target,)
+        if not mount.volume or ANONYMOUS.fullmatch(mount.volume)
+    ]
+    return tuple(valid[:_MAX_MOUNTS])
