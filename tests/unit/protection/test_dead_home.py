@@ -3,6 +3,7 @@
 import pytest
 
 from swarmd.model.settings import STICKY
+from swarmd.model.storage.volumes import SHARED_HOME
 from swarmd.sim.world import Machine
 from tests.advice import find_commands
 from tests.sim.commands import docker
@@ -13,6 +14,7 @@ pytestmark = pytest.mark.slow
 START_EMPTY = "swarmd volume accept-loss blog_db.1"
 RESTORE = "swarmd volume restore --lost"
 RETURN = "swarmd volume return blog_db.1 h3"
+UNBIND = f"swarmd service update --detach --label-add {STICKY}=no blog_db"
 
 
 def deploy(blog: Blog, labels: dict[str, str], constraints: tuple[str, ...] = ()) -> None:
@@ -145,3 +147,41 @@ def test_a_task_that_still_serves_is_not_replaced(sticky: Blog) -> None:
     blog.wait_until_down(blog.swarm.first, node_id)
     assert START_EMPTY not in list_steps(blog)
     assert "still gets its traffic there" in blog.run(START_EMPTY, 1)
+
+
+@pytest.mark.parametrize("choice", [START_EMPTY, UNBIND], ids=["once", "as a cache"])
+def test_a_service_without_a_label_waits_and_has_two_ways_to_start_empty(
+    hosts: Blog, choice: str
+) -> None:
+    blog = hosts
+    for name in ("h1", "h2"):
+        blog.run(f"swarmd node update --availability pause {name}")
+    blog.write_file(db=DB)
+    assert docker.deploy("blog", sorted).code == 0
+    blog.write("db", "data", "a row")
+    for name in ("h1", "h2"):
+        blog.run(f"swarmd node update --availability active {name}")
+    blog.user.wait(30)
+    lose_home(blog)
+    assert list_steps(blog) == [START_EMPTY, UNBIND]
+    blog.user.wait(60)
+    assert blog.find_host("db") is None
+    blog.run(choice)
+    assert "a row" not in blog.read("db", "data")
+
+
+def test_a_shared_home_starts_empty_although_its_task_is_in_another_slot(hosts: Blog) -> None:
+    blog = hosts
+    deploy(blog, {STICKY: "yes", SHARED_HOME: "blog_db"})
+    blog.write_file(db={"volumes": ["data:/data"], "deploy": {"labels": blog.labels("db")}})
+    assert docker.deploy("blog", sorted).code == 0
+    blog.user.wait(20)
+    blog.run("swarmd service scale -d blog_db=2")
+    blog.user.wait(20)
+    lose_home(blog)
+    assert list_steps(blog) == [START_EMPTY]
+    assert "blog_db.1 starts empty" in blog.run("swarmd volume accept-loss blog_db.2")
+    blog.user.wait(20)
+    tasks = blog.view.tasks_of(blog.view.service_named("blog_db").id).values()
+    assert sorted(task.slot for task in tasks if task.is_wanted and task.is_running) == [1, 2]
+    assert "a row" not in blog.read("db", "data")
