@@ -17,7 +17,7 @@ from swarmd.model.node import Node
 from swarmd.model.service import Service
 from swarmd.model.settings import BACKUP, is_one_off
 from swarmd.model.spec import Mount
-from swarmd.model.storage.coverage import list_data_mounts, list_dumped_mounts, list_uncopied_mounts
+from swarmd.model.storage.coverage import list_data_mounts, list_dumped_mounts, list_unsaved_mounts
 from swarmd.model.storage.volumes import home_slot
 from swarmd.model.storage.writers import is_system_path
 from swarmd.ports import Timestamp
@@ -82,7 +82,7 @@ def list_protections(view: View, now: Timestamp) -> Iterator[Protection]:
         ratings = list(ratings_by_owner[owner_name]) or [(Level.UNSAVED, "it has no backup")]
         ratings += [
             (Level.UNSAVED, f"backups leave out {mount.target}, which is no named local volume")
-            for mount in list_uncopied_mounts(spec)
+            for mount in list_unsaved_mounts(spec)
             if not (_is_of_system(mount) or mount in list_dumped_mounts(spec))
         ]
         level, reason = min(ratings, key=lambda verdict: list(Level).index(verdict[0]))

@@ -19,7 +19,7 @@ import re
 import shutil
 import stat
 import subprocess
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from enum import Enum, auto
 from pathlib import Path
 
@@ -63,9 +63,14 @@ class OldKernel(Enum):
     READ_LINK_TREE = auto()
 
 
-def confine_thread(volumes: Sequence[str], old_kernel: OldKernel = OldKernel.REFUSE) -> None:
+def confine_thread(
+    volumes: Sequence[str],
+    old_kernel: OldKernel = OldKernel.REFUSE,
+    binds: Mapping[str, str] | None = None,
+) -> None:
     """Restrict these directories for the calling thread and its children, for as long as they live.
 
+    Each key of `binds` is an empty directory, at which they first get the directory of its value.
     Raises ProgramError or OSError.  After READ_LINK_TREE, call `remove_link_trees` even on failure.
     """
     if _libc.unshare(_CLONE_NEWNS):
@@ -75,6 +80,11 @@ def confine_thread(volumes: Sequence[str], old_kernel: OldKernel = OldKernel.REF
         )
     # The host's mounts and unmounts still propagate here, but this thread's do not reach the host.
     _mount(Path("/"), _MS_REC | _MS_SLAVE)
+    for target, source in (binds or {}).items():
+        # A path below `/proc/self/fd` leads to a mount of another namespace, and cannot be bound.
+        _mount(Path(target), _MS_BIND | _MS_REC, source=Path(source).resolve())
+        if not Path(target).samefile(source):
+            raise ProgramError(f"{Path(source).resolve()} was replaced meanwhile")
     for volume in (Path(path).resolve() for path in volumes):
         _mount(volume, _MS_BIND | _MS_REC)
         for mount_point in (volume, *list_mounts(volume)):

@@ -11,6 +11,7 @@ import signal
 import socket
 import subprocess
 import sys
+import tempfile
 from collections import deque
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -95,6 +96,7 @@ async def run(  # noqa: PLR0913 - options of a process
     volumes: Sequence[str] = (),
     old_kernel: OldKernel = OldKernel.REFUSE,
     hostname: str = "",
+    binds: Mapping[str, str] | None = None,
 ) -> Ended:
     """Run a program to its end.  Raises ProgramError or OSError.
 
@@ -102,7 +104,7 @@ async def run(  # noqa: PLR0913 - options of a process
     `errors`, for a caller that stops waiting.  The program gets the descriptors in `inherits` under
     the same numbers.  It can follow no link and open no device in the directories `volumes` (see
     `confinement`).  If `hostname` is given, the program sees that as the host's name (see
-    `can_set_hostname`).
+    `can_set_hostname`).  With `volumes`, it sees each value of `binds` at the key's path.
     """
     errors = error_lines() if errors is None else errors
 
@@ -129,7 +131,7 @@ async def run(  # noqa: PLR0913 - options of a process
             start_new_session=True,
         )
 
-    async with _manage_process(start, volumes, old_kernel, hostname) as process:
+    async with _manage_process(start, volumes, old_kernel, hostname, binds) as process:
         _raise_oom_score(process.pid)
         async with asyncio.TaskGroup() as group:
             pipes = ((process.stderr, on_error), (process.stdout, stdout))
@@ -149,6 +151,13 @@ async def run(  # noqa: PLR0913 - options of a process
                 reader.cancel()
         await _wait_for_exit(process)
     return Ended(process.returncode, errors)
+
+
+@contextlib.contextmanager
+def make_mount_point() -> Iterator[str]:
+    """Yield an empty directory for the `binds` of `run`, whose path no other user can change."""
+    with tempfile.TemporaryDirectory(prefix="swarmd-bind-", dir="/run") as directory:
+        yield directory
 
 
 async def can_refuse_links(volume: str) -> bool:
@@ -179,6 +188,7 @@ async def _manage_process(
     volumes: Sequence[str],
     old_kernel: OldKernel,
     hostname: str,
+    binds: Mapping[str, str] | None,
 ) -> AsyncIterator["subprocess.Popen[bytes]"]:
     """Start a process, confined if it walks volumes, and end it afterwards."""
     async with contextlib.AsyncExitStack() as stack:
@@ -190,7 +200,7 @@ async def _manage_process(
                 in_thread = asyncio.get_running_loop().run_in_executor
                 stack.push_async_callback(in_thread, thread, remove_link_trees, volumes)
             if volumes:
-                await asyncio.wrap_future(thread.submit(confine_thread, volumes, old_kernel))
+                await asyncio.wrap_future(thread.submit(confine_thread, volumes, old_kernel, binds))
             if hostname:
                 await asyncio.wrap_future(thread.submit(_set_thread_hostname, hostname))
             # `start` returns at once.  An `await` could be cancelled, which would lose the process.

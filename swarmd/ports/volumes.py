@@ -8,6 +8,7 @@ Every method raises ProgramError, whose message says what to do, or OSError.
 
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import AbstractContextManager
+from enum import StrEnum
 from typing import Protocol, TypeAlias, TypeVar
 
 import msgspec
@@ -20,6 +21,18 @@ _T = TypeVar("_T")
 ARCHIVED_ATTRIBUTES = ("user.", "security.capability", "system.posix_acl_")
 #: Called with the bytes that are done so far.
 Progress: TypeAlias = Callable[[int], None]
+
+
+class FolderKind(StrEnum):
+    """What is at a path of the host.  Each value completes the words "the path is"."""
+
+    MISSING = "missing"
+    #: a directory without any file or link below it
+    EMPTY = "an empty folder"
+    FILLED = "a folder"
+    FILE = "a single file"
+    SPECIAL = "a socket or a device"
+    SHARED = "on a network file system"
 
 
 class VolumeFiles(Protocol):
@@ -173,6 +186,29 @@ class VolumeFiles(Protocol):
         """Remove all that is staged for `root`."""
         ...
 
+    async def inspect_folder(self, path: str) -> FolderKind:
+        """Return what is at a host's path.  A link in the path, or a mount below it, is an error."""
+        ...
+
+    async def fingerprint_folder(self, path: str) -> str:
+        """Return a text that is equal for two hosts' folders or files if they have the same files."""
+        ...
+
+    def open_folder(self, path: str) -> AbstractContextManager[str]:
+        """Yield a `path` of a host's folder, which stays valid if the folder is swapped for a link."""
+        ...
+
+    async def stage_folder(self, root: str, name: str) -> None:
+        """As `create_staged`, with the missing parents of `root`, and with a directory `_data`."""
+        ...
+
+    async def switch_folder(self, root: str, name: str, suffix: str) -> str:
+        """Give `root` the content of that `_data`, durably.  Returns as `install_staged` does.
+
+        A second call finishes the work of one that was interrupted.
+        """
+        ...
+
 
 class Repository(msgspec.Struct, frozen=True, kw_only=True):
     """One of restic's repositories."""
@@ -243,8 +279,11 @@ class Archive(Protocol):
         *,
         host: str,
         tags: Sequence[str],
+        folders: Mapping[str, str] | None = None,
     ) -> Snapshot:
         """Save the content as a snapshot.
+
+        `folders` has paths from `open_folder`, which are saved like volumes with these names.
 
         An incomplete save leaves no snapshot.  That includes a command that fails or prints
         nothing.

@@ -32,6 +32,7 @@ Decide (no I/O):
     states      tells from the records who uses each volume, and which are left over
     lookups     finds homes and nodes in the records
     slots       finds the volumes of a sticky slot, and the nodes that could take it
+    slot_folders  finds the host folders that an operation on a slot copies
     requests    checks what a client asks for, and queues it
     empty_start  lets a slot whose home is down start elsewhere without its data
     pins        names the constraints that keep a slot from having a second host
@@ -68,6 +69,8 @@ Act:
     _dumped_files  deletes a database's files from a restored volume, before its dump is loaded
     images      pulls the images of a slot that may come to this node, and keeps them
     local       checks this node's volumes, creates new volumes, and switches the slot to them
+    host_folders  checks this node's host folders, stages new content, and switches to it
+    _folder_backups  finds which host folders a backup can save, and which of them it has
     anonymous   gives a task's anonymous volume a name
     transfer    copies volumes from one node to another
     archives    carries an import or export between a manager and the node

@@ -46,6 +46,7 @@ from swarmd.model.spec import SECOND
 from swarmd.model.storage.coverage import describe_unmirrored_mounts, describe_unsaved_mounts
 from swarmd.model.storage.failover import Failover, LostWrites
 from swarmd.model.storage.homes import Lease
+from swarmd.model.storage.host_folders import list_folder_mounts
 from swarmd.model.storage.operation import Action, Backup, Mode, Operation, Phase, operation_id
 from swarmd.model.task import UNREACHABLE, VACATED, Task, TaskState, TaskStatus
 from swarmd.ports import Timestamp
@@ -471,6 +472,8 @@ def list_spec_obstacles(
             yield from describe_unmirrored_mounts(spec)
         else:
             yield from describe_unsaved_mounts(spec, is_owner=member is service)
+            for mount in list_folder_mounts(spec):
+                yield f"{member.name} writes to the host's {mount.path}, which only you can restore"
         is_on_host = any(network.target == "host" for network in spec.task_template.networks)
         if is_on_host or options_of(spec).network_of:
             yield f"{member.name} cannot be fenced: give it a network of its own"

@@ -145,11 +145,14 @@ class LocalVolumes:
             await self.check_room(paths[0], size_bytes, is_for_drain=operation.is_for_drain)
         return paths
 
-    async def check_room(self, path: str, size_bytes: int, *, is_for_drain: bool = False) -> None:
+    async def check_room(
+        self, path: str, size_bytes: int, *, is_for_drain: bool = False, folder: str = ""
+    ) -> None:
         """Raise unless `size_bytes` and a reserve fit on the file system of `path`.
 
         If the path is in the pool, try to make room there first.  A pool that grows leaves a fifth
         of the disk free, and so does the move of a drain, for which nobody has chosen this node.
+        `folder` names the host folder that the data is for, if it is not for a volume.
         """
         if f"/{POOL_NAME}/" in path:
             await make_room(self._ports, size_bytes + SPARE_BYTES)
@@ -157,8 +160,9 @@ class LocalVolumes:
         disk = await self._meters.disk(path)
         reserve = max(SPARE_BYTES, disk.total_bytes // 5 if is_for_drain else 0)
         if disk.free_bytes < size_bytes + reserve:
+            place = f"the disk of {folder}" if folder else "the engine's disk"
             raise PreconditionError(
-                f"the data needs {size_text(size_bytes)} and a reserve of {size_text(reserve)}, and on the engine's disk "
+                f"the data needs {size_text(size_bytes)} and a reserve of {size_text(reserve)}, and on {place} "
                 f"{size_text(disk.free_bytes)} are free: make room. `swarmd volume ls --orphans` may help"
             )
 

@@ -50,6 +50,8 @@ class Order(Record, frozen=True, kw_only=True):
     ancestry: Ancestry | None = None
     #: what a dump covers in the volumes that are mounted by subpaths; from `DUMPED_PARTS_LEVEL` on
     divided: tuple[DumpedParts, ...] = ()
+    #: those host folders of a restore that another slot of the node uses; from `LEVEL_0_7` on
+    folders_of_others: tuple[str, ...] = ()
 
 
 class Report(Record, frozen=True, kw_only=True):

@@ -46,6 +46,7 @@ from swarmd.volumes.messages import FormerRepository, Order, Report
 from swarmd.volumes.phases import fail_or_hold, failed, retry_or_fail
 from swarmd.volumes.repository import SNAPSHOT_ID, find_twin_time, location_of, repository_of
 from swarmd.volumes.requests import describe_outdated_node
+from swarmd.volumes.slot_folders import list_folders_of_others
 from swarmd.volumes.slots import list_divided_volumes, list_dumped_volumes
 
 _MAX_PROBLEM_CHARS = 600
@@ -114,6 +115,7 @@ def order_for(view: View, crypto: Crypto, node_id: str, report: Report) -> Order
         ),
         keeps_warnings=level_of(view.cluster) >= DUMP_FILES_LEVEL,
         former=_list_former_repositories(view, crypto, operation, node),
+        folders_of_others=list_folders_of_others(view, operation, node),
         is_renamed=bool(last_backup and last_backup.former_names),
     )
 
@@ -213,8 +215,10 @@ def _record_report(
         and report.is_done
         and SNAPSHOT_ID.fullmatch(reported_backup.id)
     ):
-        empty = tuple(
-            volume.name for volume in operation.volumes if volume.name not in reported_backup.filled
+        names = [volume.name for volume in operation.volumes]
+        empty = (
+            *(name for name in names if name not in reported_backup.filled),
+            *(path for path in operation.folders if path in reported_backup.empty),
         )
         backup = Backup(
             id=reported_backup.id,
@@ -224,7 +228,7 @@ def _record_report(
             location=location_of(view),
             size_bytes=_clamp_size(reported_backup.size_bytes),
             filled=tuple(
-                volume.name for volume in operation.volumes if volume.name in reported_backup.filled
+                name for name in (*names, *operation.folders) if name in reported_backup.filled
             ),
             empty=empty if level_of(view.cluster) >= FAILOVER_LEVEL else (),
             former_names=operation.backup.former_names if operation.backup else {},

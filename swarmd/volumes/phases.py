@@ -84,6 +84,7 @@ from swarmd.volumes.requests import (
     sharer_names,
     volumes_for,
 )
+from swarmd.volumes.slot_folders import folders_for
 from swarmd.volumes.slots import find_slot, refusal, slots_at_home, tasks_in
 from swarmd.volumes.stamps.switches import accept_saved, record_switch, with_stamps
 
@@ -403,6 +404,9 @@ def _check_slot(view: View, operation: Operation) -> None:
     # The next task of a former sharer would run while the operation waits for it to stop.
     if any(view.service_named(name) for name in set(operation.sharers) - current_sharers):
         raise _InterruptedError(f"a service has left the home of {operation.subject}: try again")
+    is_move = operation.action is Action.MOVE
+    if is_move and not set(folders_for(view, operation, service)) <= set(operation.folders):
+        raise _InterruptedError(f"{operation.subject} got another folder meanwhile: try again")
     if operation.volumes and not operation.has_archive:
         names = {volume.name for volume in volumes_for(view, operation, service)}
         if not names <= {volume.name for volume in operation.volumes}:

@@ -51,6 +51,7 @@ from swarmd.volumes.repository import (
     last_good,
     location_of,
 )
+from swarmd.volumes.slot_folders import list_saved_folders
 from swarmd.volumes.slots import (
     describe_dump_refusal,
     list_placed_members,
@@ -383,7 +384,8 @@ def _describe_outdated_backup(view: View, slot: _Slot, backup: Backup) -> str:
     if not is_readable(view, slot.service, slot.number, backup):
         return UNREADABLE_BACKUP
     if names := _list_missing_volumes(view, slot, backup):
-        return f"its last backup lacks volume {', '.join(names)}"
+        kind = "" if names[0].startswith("/") else "volume "
+        return f"its last backup lacks {kind}{', '.join(names)}"
     if _is_of_earlier_volumes(view, slot, backup):
         return "its last backup may be of earlier volumes"
     return ""
@@ -444,7 +446,10 @@ def _describe_backup_ageing(view: View, slot: _Slot, now: Timestamp) -> str:
 def _list_missing_volumes(view: View, slot: _Slot, copy: Backup) -> list[str]:
     with contextlib.suppress(PreconditionError):  # no copy can have such a volume
         volumes = slot_volumes(view, *slot, writable_only=True, skip_binds=True)
-        return sorted({volume.name for volume in volumes} - {*copy.filled, *copy.empty})
+        names = {volume.name for volume in volumes}
+        if not copy.is_mirror:
+            names.update(list_saved_folders(view, *slot))
+        return sorted(names - {*copy.filled, *copy.empty})
     return []
 
 

@@ -35,6 +35,7 @@ WITH_FILES_TAG = "with-files"
 #: The tag of a live backup that has read a snapshot of its volumes.
 SNAPSHOT_TAG = "snapshot"
 #: The prefix of the tag that names the dump to which a second snapshot belongs.
+_FOLDER_TAG = "folder="
 _DUMP_TAG = "dump="
 #: The prefix of the tags that name the volumes in a dump's second snapshot.
 _VOLUME_TAG = "volume="
@@ -262,6 +263,17 @@ def _read_size(snapshot: Snapshot) -> int:
 
 def _read_tags(snapshot: Snapshot, prefix: str) -> list[str]:
     return [tag.removeprefix(prefix) for tag in snapshot.tags if tag.startswith(prefix)]
+
+
+def make_folder_tags(sizes: Mapping[str, int]) -> list[str]:
+    """Return the tags with the size of each host folder, by its name in the backup."""
+    return [f"{_FOLDER_TAG}{name}={size}" for name, size in sizes.items()]
+
+
+def read_folder_size(snapshot: Snapshot, name: str) -> int:
+    """Return the bytes that a host folder of the snapshot took on its disk."""
+    sizes = _read_tags(snapshot, f"{_FOLDER_TAG}{name}=")
+    return next((int(size) for size in sizes if re.fullmatch("[0-9]{1,18}", size)), 0)
 
 
 def make_files_host(host: str) -> str:

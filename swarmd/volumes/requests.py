@@ -11,7 +11,12 @@ from swarmd.dispatcher.scheduler.lost_data import explain_loss
 from swarmd.dispatcher.scheduler.misplaced_data import advise_on_doubt
 from swarmd.errors import ConflictError, InvalidArgumentError, PreconditionError
 from swarmd.lib.advice import NextStep
-from swarmd.model.features import DUMP_FILES_LEVEL, DUMPED_PARTS_LEVEL, REPOSITORY_CHECKS_LEVEL
+from swarmd.model.features import (
+    DUMP_FILES_LEVEL,
+    DUMPED_PARTS_LEVEL,
+    LEVEL_0_7,
+    REPOSITORY_CHECKS_LEVEL,
+)
 from swarmd.model.ids import NO_NODE
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.node import Node, NodeState, PoolState
@@ -24,6 +29,7 @@ from swarmd.model.settings import (
     mirror_interval,
     value,
 )
+from swarmd.model.storage.host_folders import list_folder_mounts
 from swarmd.model.storage.operation import (
     CHECK_PARTS,
     KEPT_SUFFIX,
@@ -51,6 +57,7 @@ from swarmd.volumes._leases import find_confirmed_fence
 from swarmd.volumes.lookups import absence, homes_of, is_in_pool, is_lost, name_of, sharers
 from swarmd.volumes.pins import advise_on_pin
 from swarmd.volumes.repository import NO_REPOSITORY, SNAPSHOT_ID, last_good, location_of
+from swarmd.volumes.slot_folders import folders_for, has_database_in_folder
 from swarmd.volumes.slots import (
     best_node,
     describe_dump_refusal,
@@ -61,7 +68,6 @@ from swarmd.volumes.slots import (
     refusal,
     slot_volumes,
     tasks_in,
-    volume_mounts,
 )
 from swarmd.volumes.stamps.switches import check_current
 
@@ -326,7 +332,8 @@ def planned(view: View, operation: Operation) -> Operation:
         raise WaitError(reason)
     if operation.reads_dump and (reason := describe_outdated_node(view, operation, node)):
         raise PreconditionError(reason)
-    operation = msgspec.structs.replace(operation, volumes=volumes)
+    folders = folders_for(view, operation, service)
+    operation = msgspec.structs.replace(operation, volumes=volumes, folders=folders)
     if operation.starts_services:
         trial.check(view, operation)
     return _use_snapshots(view, operation, service)
@@ -352,6 +359,9 @@ def _plan_mirror_restore(view: View, operation: Operation) -> Operation:
 
 def _use_snapshots(view: View, operation: Operation, service: Service) -> Operation:
     """Enable snapshots if the mirror has shown, or the home has reported, that they are possible."""
+    is_backup = operation.action is Action.BACKUP
+    if is_backup and operation.folders and has_database_in_folder(view, service, operation.slot):
+        return operation  # no snapshot covers a host folder
     mirror = view.mirrors().get(home_label(operation.service, operation.slot))
     copied = mirror.copy.volumes if mirror and mirror.copy else ()
     missing = [volume.name for volume in operation.volumes if volume.name not in copied]
@@ -537,8 +547,9 @@ def volumes_for(view: View, operation: Operation, service: Service) -> tuple[Slo
         raise PreconditionError().with_advice(advice)
     nodes = filter(None, (view.node(operation.node_id), view.node(operation.source)))
     uses_backup = action is not Action.MOVE or operation.is_in_place
+    skips_binds = uses_backup or level_of(view.cluster) >= LEVEL_0_7
     volumes, *source_volumes = (
-        slot_volumes(view, service, slot, node, writable_only=uses_backup, skip_binds=uses_backup)
+        slot_volumes(view, service, slot, node, writable_only=uses_backup, skip_binds=skips_binds)
         for node in nodes
     )
     if operation.mode is Mode.DUMP or operation.starts_empty:
@@ -548,24 +559,17 @@ def volumes_for(view: View, operation: Operation, service: Service) -> tuple[Slo
             f"the volumes of {operation.subject} have other names on another node: remove .Node "
             "from their sources"
         )
-    if is_drain_move(view, operation) and (folders := sorted(set(left_behind(view, service)))):
-        raise PreconditionError(f"it would leave the host's folder {folders[0]} behind")
-    if not volumes and (action is not Action.MOVE or any(left_behind(view, service))):
+    is_possible = action is Action.MOVE and (
+        level_of(view.cluster) >= LEVEL_0_7 or not any(list_host_paths(view, service))
+    )
+    if not (volumes or is_possible or folders_for(view, operation, service)):
         raise PreconditionError(
-            f"{operation.subject} has no named local volume: swarmd leaves other mounts alone"
+            f"{operation.subject} has no named local volume, and no folder that swarmd could copy"
         )
     return volumes
 
 
-def left_behind(view: View, service: Service) -> Iterator[str]:
-    """Yield the host directories that the service and its sharers write to, which never move."""
-    containers = (
-        view.bound_spec(member).task_template.container_spec for member in sharers(view, service, 1)
-    )
-    for mount in (mount for container in containers if container for mount in container.mounts):
-        if mount.type == "bind" and not mount.read_only and not mount.source.endswith(".sock"):
-            yield mount.source
-    for sharer in sharers(view, service, 1):
-        for _, volume in volume_mounts(view.bound_spec(sharer)):
-            if volume.is_writable and volume.is_local and volume.device:
-                yield volume.device
+def list_host_paths(view: View, service: Service) -> Iterator[str]:
+    """Yield the host folders that the service and its sharers write to, with their templates."""
+    for member in sharers(view, service, 1):
+        yield from (mount.path for mount in list_folder_mounts(view.bound_spec(member)))

@@ -1,7 +1,7 @@
 """Implements the `Archive` interface, which stores backups, by running restic.
 
-A snapshot of volumes has the directories `NAME/_data`, and any other snapshot has the single file
-`dump`.  The output of a backup command passes from its container to restic through the helper
+A snapshot of volumes and host folders has the directories `NAME/_data`, and any other snapshot has
+the single file `dump`.  The output of a backup command passes from its container to restic through the helper
 process `swarmd pipe`, and never through the daemon.
 
 `restic unlock` removes a lock at once if it has this host's name and its process is absent here.
@@ -188,6 +188,7 @@ class Restic:
         *,
         host: str,
         tags: Sequence[str],
+        folders: Mapping[str, str] | None = None,
     ) -> Snapshot:
         """See `Archive`."""
         summary = _Message()
@@ -203,9 +204,11 @@ class Restic:
         args += (f"--tag={tag}" for tag in tags)
         filename_option = f"--stdin-filename={_DUMP}"
         volumes = content if isinstance(content, tuple) else ()
-        if volumes:
+        folders = folders or {}
+        if volumes or folders:
             # Each volume is named by its last two components, `NAME/_data`.
             args += ["--", *(str(Path(*Path(path).parts[-2:])) for path in volumes)]
+            args += (f"{name}/_data" for name in folders)
         elif isinstance(content, Command):
             args += [
                 "--stdin-from-command",
@@ -215,7 +218,8 @@ class Restic:
             ]
         else:
             args += ["--stdin", filename_option]
-        with _find_common_parent(volumes) as cwd:
+        with _find_common_parent(volumes, list(folders)) as cwd:
+            binds = {f"{cwd}/{name}/_data": path for name, path in folders.items()}
             run = functools.partial(
                 self._back_up,
                 repository,
@@ -223,7 +227,8 @@ class Restic:
                 cwd=cwd,
                 stdout=on_line,
                 errors=errors,
-                volumes=volumes,
+                volumes=(*volumes, *binds),
+                binds=binds,
                 old_kernel=OldKernel.READ_LINK_TREE,
             )
             if isinstance(content, AsyncIterator):
@@ -258,19 +263,19 @@ class Restic:
         target = Path(path)
         await asyncio.to_thread(target.rmdir)
         args = ("restore", "--json", "--no-lock", "--sparse", _EXCLUDE_SELINUX_LABELS)
-        location_args = (
-            f"--target={target.parent}",
-            f"--include=/{target.name}",
-            f"{snapshot_id}:/{volume}",
-        )
-        ended = await self._run(
-            repository,
-            *args,
-            *location_args,
-            stdout=lambda line: progress(_parse_message(line).bytes_restored),
-            volumes=[str(target.parent)],
-            old_kernel=OldKernel.RUN,  # a task that loads a dump has only the removed directory
-        )
+        # Others may own the parents of a host folder, so restic gets a path that they cannot change.
+        with programs.make_mount_point() as parent:
+            ended = await self._run(
+                repository,
+                *args,
+                f"--target={parent}",
+                f"--include=/{target.name}",
+                f"{snapshot_id}:/{volume}",
+                stdout=lambda line: progress(_parse_message(line).bytes_restored),
+                volumes=[parent],
+                binds={parent: str(target.parent)},
+                old_kernel=OldKernel.RUN,  # a task that loads a dump has only the removed directory
+            )
         if await asyncio.to_thread(target.is_symlink):  # the engine would delete what it leads to
             await asyncio.to_thread(target.unlink)
         if ended.status and any(f"{volume}: not found" in line for line in ended.errors):
@@ -498,15 +503,20 @@ def _make_lock_hostname() -> str:
 
 
 @contextlib.contextmanager
-def _find_common_parent(volumes: Sequence[str]) -> Iterator[str]:
-    """Yield a directory that has each volume as `NAME/_data`, even if only some are in the pool."""
+def _find_common_parent(volumes: Sequence[str], folder_names: Sequence[str]) -> Iterator[str]:
+    """Yield a directory that has each volume as `NAME/_data`, even if only some are in the pool.
+
+    It also has such a mount point for each host folder.
+    """
     parents = {str(Path(path).parents[1]) for path in volumes} or {"/"}
-    if len(parents) == 1:
+    if len(parents) == 1 and not folder_names:
         yield parents.pop()
         return
     with tempfile.TemporaryDirectory(prefix="swarmd-backup-", dir="/run") as directory:
         for place in (Path(path).parent for path in volumes):
             Path(directory, place.name).symlink_to(place)
+        for name in folder_names:
+            Path(directory, name, "_data").mkdir(parents=True)
         yield directory
 
 

@@ -149,6 +149,7 @@ class Runner:
         while True:
             await self._cleanup_wakeup.wait(None if is_done else _LOCAL_RETRY_INTERVAL_S)
             if self._operations is not None:
+                await self.transfers.folders.tidy(self._is_open)
                 try:
                     still_in_use = await local.tidy(self._is_open)
                     is_done = not still_in_use
@@ -215,6 +216,7 @@ class Runner:
             await self.mirrors.fill_volumes(
                 operation, order.source_address, lambda done: step.update(done_bytes=done)
             )
+            await step.move_folders(order.source_address)
         elif operation.container_id:
             memory = self._ports.memory_files
             async with hide_task_secrets(memory, self._list_tasks, operation.container_id):

@@ -289,14 +289,14 @@ def slot_volumes(
 
     The volumes of a task with another version of the spec count too, because an update may be
     rolled back.  So do those of the slot's sharers.  A writable volume that binds a directory of
-    the host is an error, unless `skip_binds` is set.
+    the host is an error, unless `skip_binds` is set: `slot_folders` finds those.
     """
     volumes: dict[str, SlotVolume] = {}
     replicas = {
         other.id: list_replicas(view, other, slot) for other in sharers(view, service, slot)
     }
     # Many tasks have the same spec object, which is looked at only once.
-    distinct_specs = {id(spec): (member, spec) for member, spec in _list_specs(view, service, slot)}
+    distinct_specs = {id(spec): (member, spec) for member, spec in list_specs(view, service, slot)}
     for member, spec in distinct_specs.values():
         for (mount, volume), number in product(volume_mounts(spec), replicas[member.id]):
             is_persistent = volume._replace(is_writable=True).keeps_data
@@ -381,7 +381,8 @@ def list_read_only_volumes(view: View, service: Service) -> list[str]:
     return sorted(named - {volume.name for volume in local if volume.is_writable})
 
 
-def _list_specs(view: View, service: Service, slot: int) -> Iterator[tuple[Service, ServiceSpec]]:
+def list_specs(view: View, service: Service, slot: int) -> Iterator[tuple[Service, ServiceSpec]]:
+    """Yield each service of the slot's home with its spec, and with those of its wanted tasks."""
     for member, number in slots_at_home(view, service, slot):
         wanted = (task for task in tasks_in(view, member, number) if task.is_wanted)
         yield from (

@@ -30,6 +30,7 @@ from swarmd.store.losses import describe_unreachable_mirror, find_newest_copy
 from swarmd.store.view import View
 from swarmd.store.volume_records import list_kept_mounts
 from swarmd.volumes.repository import has_only_manual_backups, last_good, location_of
+from swarmd.volumes.slot_folders import list_saved_folders
 from swarmd.volumes.slots import bound_slots, describe_unsaved_data, follows_schedule, slot_volumes
 from swarmd.wire.times import rfc3339
 
@@ -117,6 +118,8 @@ class ShownOperation(msgspec.Struct, frozen=True, kw_only=True, rename=docker_na
     stops_task: bool
     #: what a restore or a trial did not bring back
     warnings: tuple[str, ...] = ()
+    #: present only if it copies folders of the host
+    folders: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
     #: present only for a failure that is tried again unless it is cancelled
     is_retried: bool | msgspec.UnsetType = msgspec.UNSET
     is_for_drain: bool | msgspec.UnsetType = msgspec.UNSET
@@ -188,6 +191,7 @@ def shown(view: View, operation: Operation) -> ShownOperation:
         backup=shown_backup(operation.service, operation.backup) if operation.backup else None,
         stops_task=not operation.is_unmounted and needs_stop,
         warnings=operation.warnings,
+        folders=operation.folders or msgspec.UNSET,
         is_retried=operation.is_retried or msgspec.UNSET,
         is_for_drain=operation.is_for_drain or msgspec.UNSET,
         source_id=_get_id_if_ambiguous(view, source),
@@ -290,7 +294,8 @@ def list_unsaved_services(view: View) -> list[Service]:
         ):
             continue
         with contextlib.suppress(PreconditionError):  # no backup could save such a volume
-            if slot_volumes(view, service, slot, node, writable_only=True, skip_binds=True):
+            volumes = slot_volumes(view, service, slot, node, writable_only=True, skip_binds=True)
+            if volumes or list_saved_folders(view, service, slot, node):
                 services[service.name] = service
     return [services[name] for name in sorted(services)]
 
@@ -325,7 +330,7 @@ def data_lines(view: View, service: str, now: Timestamp) -> tuple[str, ...]:
             lines[f"{operation.id}/good"] = (
                 f"the last good {operation.title} is from {when} ({mode})"
             )
-        elif operation.phase is Phase.DONE and operation.warnings:
+        if operation.phase is Phase.DONE and operation.warnings:
             lines[operation.id] = (
                 f"the last {operation.title} warned: {'; '.join(operation.warnings)}"
             )

@@ -20,18 +20,26 @@ from collections.abc import (
     Mapping,
     Sequence,
 )
+from urllib.parse import unquote
 
 import msgspec
 
 from swarmd.dispatcher.scheduler.data_steps import (
     advise_taking_backup,
 )
-from swarmd.errors import DamagedRepositoryError, NotInBackupError, PreconditionError, WireError
+from swarmd.errors import (
+    DamagedRepositoryError,
+    NotInBackupError,
+    PreconditionError,
+    SwarmError,
+    WireError,
+)
 from swarmd.lib.advice import NextStep
 from swarmd.model.cluster import HOUR
 from swarmd.model.storage.coverage import COVERS_NONE
 from swarmd.model.storage.dumped_parts import DumpedParts
 from swarmd.model.storage.folders import STORE_SUFFIX, is_store
+from swarmd.model.storage.host_folders import is_folder_name, name_in_backup
 from swarmd.model.storage.operation import CHECK_PARTS, Action, Backup, Mode, Operation, Phase
 from swarmd.model.storage.saves import KEPT_DAYS
 from swarmd.model.storage.volumes import DUMP_COVERS
@@ -40,6 +48,12 @@ from swarmd.ports.bundle import Ports
 from swarmd.ports.volumes import Command, Content, Progress, Repository, Snapshot
 from swarmd.volumes import archives
 from swarmd.volumes._dumped_files import empty_parts, has_filled_parts, list_unspared
+from swarmd.volumes._folder_backups import (
+    FolderSurvey,
+    describe_missing_folders,
+    list_held_folders,
+    survey_folders,
+)
 from swarmd.volumes.ancestry import Ancestry, list_deletable_snapshots, list_foreign_snapshots
 from swarmd.volumes.local import LocalVolumes
 from swarmd.volumes.messages import Order, Report
@@ -63,6 +77,8 @@ from swarmd.volumes.repository import (
     list_saved_volumes,
     make_files_host,
     make_files_tags,
+    make_folder_tags,
+    read_folder_size,
     tags_of,
 )
 from swarmd.volumes.transfer import Ask, Transfers
@@ -103,6 +119,7 @@ class Step:
         self._clock = ports.clock
         self._ports = ports
         self._local = LocalVolumes(ports)
+        self._folder_sizes: dict[str, int] = {}
         self.report = Report(id=operation.id, run=operation.run, phase=operation.phase)
 
     def update(self, **fields: object) -> None:
@@ -120,7 +137,7 @@ class Step:
         operation = self._operation
         repository = order.repository
         if operation.phase is Phase.SWITCHING:
-            self.update(kept=await self._local.switch(operation))
+            await self._switch()
         elif operation.stays_on_node:
             await self._save_or_restore_locally()
         elif operation.action is Action.IMPORT:
@@ -139,6 +156,12 @@ class Step:
             await self._load_dump(order)
         else:
             await self._restore(order)
+
+    async def _switch(self) -> None:
+        operation = self._operation
+        if remarks := await self._transfers.folders.switch(operation):
+            self.update(warnings=(*operation.warnings, *remarks))
+        self.update(kept=await self._local.switch(operation))
 
     async def _save_or_restore_locally(self) -> None:
         operation = self._operation
@@ -179,6 +202,13 @@ class Step:
                 break
         if paths and not is_final:  # the data may have grown during the copy
             await self._local.check_room(paths[0], 0, is_for_drain=move.is_for_drain)
+        await self.move_folders(address)
+
+    async def move_folders(self, address: str) -> None:
+        """Stage copies of the slot's host folders, if this is a move."""
+        move = self._operation
+        for folder in move.folders:
+            await self._transfers.receive_folder(move, address, folder, self._track_progress())
 
     async def _move_in_place(self) -> None:
         """Copy the volumes into the pool of their home, or out of it."""
@@ -244,6 +274,7 @@ class Step:
         backup = self._operation
         assert backup.mode is not None
         paths, filled = await self._check_volumes_to_save()
+        folders = await self._check_folders_to_save()
         content: Content = paths
         if not backup.service:
             content = await self._export()
@@ -253,17 +284,13 @@ class Step:
             # The state's repository was created when the location was set.  Creating it here would
             # hide that it was lost.
             await self._archive.open(repository, creates=bool(backup.service))
-            self.update(total_bytes=await self._local.size(backup) if content is paths else 0)
+            self.update(total_bytes=await self._measure(folders.saved) if content is paths else 0)
             if backup.mode is Mode.STOPPED:
                 return
         host = host_of(backup.service, backup.slot)
-        tags = tags_of(backup.mode, order.stack, self.report.total_bytes or backup.total_bytes)
         undumped = self._select_undumped(paths, order) if backup.mode is Mode.DUMP else {}
-        if undumped:
-            tags.append(WITH_FILES_TAG)
-        if backup.is_save:
-            tags.append(_RELEASE_TAG)
-        tags += _list_marks(order)
+        has_files_beside = backup.mode is Mode.DUMP and bool(undumped or folders.saved)
+        tags = self._list_tags(order, has_files_beside=has_files_beside)
         twin_at = 0 if backup.service else await self._look_for_twin(repository, order.ancestry)
         artifacts = SavedArtifacts()
         if self._artifacts:  # first, so that a saved state never precedes its images
@@ -277,21 +304,67 @@ class Step:
                 volumes = await self._local.own(backup, may_run=_ANY_CONTAINER)
                 content = await stack.enter_async_context(pool.freeze(backup.subject, volumes))
                 tags.append(SNAPSHOT_TAG)
-            progress = self._track_progress()
-            snapshot = await self._archive.save(repository, content, progress, host=host, tags=tags)
-        self.update(unsaved=artifacts.error, warnings=artifacts.warnings)
+            saved_folders = () if backup.mode is Mode.DUMP else folders.saved
+            snapshot = await self._save(repository, content, saved_folders, host, tags)
+        self.update(unsaved=artifacts.error, warnings=(*artifacts.warnings, *folders.warnings))
         # The files are saved after the dump, so that no row in it names an upload that the backup
         # lacks.
-        files_bytes = (
-            await self._save_files(repository, snapshot, undumped, order) if undumped else 0
-        )
-        size = snapshot.size_bytes + files_bytes
+        size = snapshot.size_bytes
+        if has_files_beside:
+            size += await self._save_files(repository, snapshot, undumped, folders.saved, order)
         for path in paths:
             await self._files.mark(path)
         new_backup = Backup(
-            id=snapshot.id, mode=backup.mode, size_bytes=size, filled=filled, twin_at=twin_at
+            id=snapshot.id,
+            mode=backup.mode,
+            size_bytes=size,
+            filled=(*filled, *folders.filled),
+            empty=folders.empty,
+            twin_at=twin_at,
         )
         self.update(backup=new_backup)
+
+    def _list_tags(self, order: Order, *, has_files_beside: bool) -> list[str]:
+        backup = self._operation
+        assert backup.mode is not None
+        tags = tags_of(backup.mode, order.stack, self.report.total_bytes or backup.total_bytes)
+        if has_files_beside:
+            tags.append(WITH_FILES_TAG)
+        if backup.is_save:
+            tags.append(_RELEASE_TAG)
+        return tags + _list_marks(order)
+
+    async def _save(
+        self,
+        repository: Repository,
+        content: Content,
+        folders: Sequence[str],
+        host: str,
+        tags: Sequence[str],
+    ) -> Snapshot:
+        """Save the content and these host folders as one snapshot."""
+        tags = [*tags, *make_folder_tags(await self._measure_folders(folders))]
+        with contextlib.ExitStack() as stack:
+            opened = {
+                name_in_backup(path): stack.enter_context(self._files.open_folder(path))
+                for path in folders
+            }
+            return await self._archive.save(
+                repository, content, self._track_progress(), host=host, tags=tags, folders=opened
+            )
+
+    async def _measure(self, folders: Sequence[str]) -> int:
+        """Return the size of the operation's volumes and of these host folders."""
+        folder_sizes = await self._measure_folders(folders)
+        return await self._local.size(self._operation) + sum(folder_sizes.values())
+
+    async def _measure_folders(self, folders: Sequence[str]) -> dict[str, int]:
+        """Return the size of each host folder, by its name in a backup."""
+        for path in folders:
+            if path not in self._folder_sizes:
+                with self._files.open_folder(path) as opened:
+                    self._folder_sizes[path] = await self._files.size(opened)
+        return {name_in_backup(path): self._folder_sizes[path] for path in folders}
 
     async def _look_for_twin(self, repository: Repository, ancestry: Ancestry | None) -> Timestamp:
         """Return when another swarm has last written here during this epoch, or 0."""
@@ -311,16 +384,20 @@ class Step:
         }
 
     async def _save_files(
-        self, repository: Repository, dump: Snapshot, paths: Mapping[str, str], order: Order
+        self,
+        repository: Repository,
+        dump: Snapshot,
+        paths: Mapping[str, str],
+        folders: Sequence[str],
+        order: Order,
     ) -> int:
-        """Save these volumes beside the dump.  Returns their size in bytes."""
+        """Save these volumes and host folders beside the dump.  Returns their size in bytes."""
         size = sum([await self._files.size(path) for path in paths.values()])
+        size += sum((await self._measure_folders(folders)).values())
         host = make_files_host(dump.host)
         tags = make_files_tags(dump.id, list(paths), size)
         tags += _list_marks(order)
-        await self._archive.save(
-            repository, tuple(paths.values()), self._track_progress(), host=host, tags=tags
-        )
+        await self._save(repository, tuple(paths.values()), folders, host, tags)
         return size
 
     async def _check_volumes_to_save(self) -> tuple[tuple[str, ...], tuple[str, ...]]:
@@ -347,18 +424,24 @@ class Step:
                     if volume.name not in filled
                     else "was created anew since"
                 )
-                cause = f"volume {volume.name} {problem} the last backup"
-                accept = NextStep(
-                    "back it up as it is, only if the former data is no longer wanted",
-                    ("swarmd", "volume", "backup", "--allow-empty", backup.subject),
-                    "the newest backup then lacks that data",
-                    loses_data=True,
-                )
-                # The history keeps these words, so they are also read after a restore.
-                restore = advise_taking_backup(backup.subject)
-                restore = restore._replace(purpose=f"{restore.purpose}, unless that was done since")
-                raise PreconditionError(cause).with_steps(restore, accept)
+                raise _refuse_backup(backup, f"volume {volume.name} {problem} the last backup")
         return tuple(volume.path for volume in volumes), filled
+
+    async def _check_folders_to_save(self) -> FolderSurvey:
+        """Examine the host folders.  Raises if one has lost its files, or nothing can be saved."""
+        backup = self._operation
+        survey = await survey_folders(self._ports, backup)
+        if backup.backup and not backup.allows_empty:
+            for path in backup.folders:
+                if path in backup.backup.filled and path not in survey.filled:
+                    cause = f"{path} has no files to save, and had some at the last backup"
+                    raise _refuse_backup(backup, "; ".join([cause, *survey.warnings]))
+        has_content = backup.volumes or survey.saved or backup.mode is Mode.DUMP
+        if backup.folders and not has_content:
+            raise PreconditionError(
+                "; ".join([f"{backup.subject} has nothing to save", *survey.warnings])
+            )
+        return survey
 
     async def _prune(self, repository: Repository, order: Order) -> None:
         """Delete the backups that the retention policy does not keep, and incomplete ones."""
@@ -454,8 +537,10 @@ class Step:
         # A dump's size says little about the space that its data takes once it is loaded.
         size = max(backup.size_bytes, await self._local.size(operation) if is_dump else 0)
         self.update(total_bytes=size)
+        if files:  # host folders may be on other disks, so each has a check of its own
+            size -= sum(read_folder_size(files, name) for name in files.volumes)
         may_run = _ANY_CONTAINER if operation.action is Action.TRIAL else operation.task_prefixes
-        paths = await self._local.prepare(operation, size, may_run=may_run)
+        paths = await self._local.prepare(operation, max(size, 0), may_run=may_run)
         if files and not is_dump:
             await self._restore_files(repository, files, paths, order)
         elif not paths:
@@ -464,6 +549,25 @@ class Step:
                 await self._archive.load(repository, files.id, None)
         else:
             await self._restore_beside_dump(repository, files, paths, order)
+        if files:
+            await self._restore_folders(repository, files, order)
+
+    async def _restore_folders(self, repository: Repository, files: Snapshot, order: Order) -> None:
+        """Read the host folders that the backup has into their staging directories."""
+        operation = self._operation
+        folders = self._transfers.folders
+        for path in list_held_folders(operation, files):
+            if operation.action is Action.RESTORE:
+                is_of_others = path in order.folders_of_others
+                await folders.check_replaceable(operation, path, is_of_others=is_of_others)
+            name = name_in_backup(path)
+            await folders.stage(operation, path, read_folder_size(files, name))
+            with folders.open_staged(operation, path) as staged:
+                progress = self._track_progress()
+                await self._archive.restore(repository, files.id, name, staged, progress)
+                if await self._files.has_files(staged) is None:
+                    raise PreconditionError(f"{path} is no directory in this backup")
+                await self._files.sync(staged)
 
     async def _restore_beside_dump(
         self, repository: Repository, files: Snapshot | None, paths: Sequence[str], order: Order
@@ -489,9 +593,9 @@ class Step:
                 await self._restore_volume(repository, snapshot.id, volume.name, path)
             except NotInBackupError:
                 missing.append(volume.name)
-        lacking = f"this backup has nothing of volume {', '.join(missing)}"
+        lacking = f"this backup has nothing of volume {', '.join(missing or operation.folders)}"
         unmounted = list(self._describe_unmounted(snapshot))
-        if len(missing) == len(paths):
+        if len(missing) == len(paths) and not list_held_folders(operation, snapshot):
             raise PreconditionError("; ".join([f"{lacking}: choose another with --at", *unmounted]))
         if missing and not order.keeps_warnings:
             raise PreconditionError(f"{lacking}: to restore the others, upgrade all managers")
@@ -512,10 +616,15 @@ class Step:
         self.update(warnings=(*gaps, *unmounted))
 
     def _describe_unmounted(self, files: Snapshot | None) -> Iterator[str]:
-        """Warn of the volumes in a backup that the slot no longer has."""
+        """Warn of what only the backup has, and of the host folders that only the slot has."""
+        yield from describe_missing_folders(self._operation, files)
         mounted = {volume.name for volume in self._operation.volumes}
         saved = files.volumes if files else ()
-        if names := [name for name in saved if name not in mounted and not is_store(name)]:
+        if not self._operation.is_undo:
+            mounted.update(map(name_in_backup, self._operation.folders))
+        else:
+            mounted.update(filter(is_folder_name, saved))
+        if names := [unquote(name) for name in saved if name not in mounted and not is_store(name)]:
             yield (
                 f"{self._operation.subject} no longer mounts volume {', '.join(names)}: to get it "
                 "from this backup, mount it and restore again"
@@ -581,6 +690,20 @@ class Step:
         doubtful_volumes += [name for name in emptied_parts if name not in saved_volumes]
         gaps = _describe_gaps(missing_volumes, doubtful_volumes, saved_volumes)
         self.update(warnings=(*gaps, *omissions, *self._describe_unmounted(files)))
+
+
+def _refuse_backup(backup: Operation, cause: str) -> SwarmError:
+    """Build the error of a backup that would hide the last one with data."""
+    accept = NextStep(
+        "back it up as it is, only if the former data is no longer wanted",
+        ("swarmd", "volume", "backup", "--allow-empty", backup.subject),
+        "the newest backup then lacks that data",
+        loses_data=True,
+    )
+    # The history keeps these words, so they are also read after a restore.
+    restore = advise_taking_backup(backup.subject)
+    restore = restore._replace(purpose=f"{restore.purpose}, unless that was done since")
+    return PreconditionError(cause).with_steps(restore, accept)
 
 
 def _list_marks(order: Order) -> list[str]:

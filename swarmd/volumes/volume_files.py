@@ -16,7 +16,7 @@ import os
 import stat
 import tempfile
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import TypeVar
 
@@ -25,12 +25,12 @@ from swarmd.linux import programs
 from swarmd.linux.confinement import OldKernel
 from swarmd.linux.patching import patch_files
 from swarmd.linux.peer_socket import run_connected
-from swarmd.linux.storage import staging, tar
 from swarmd.linux.storage.file_systems import list_network_file_systems
+from swarmd.linux.storage import host_folders, staging, tar
 from swarmd.linux.storage.trees import run_with_trees
 from swarmd.model.storage.stamps import MAX_STAMP_BYTES
 from swarmd.ports import Connection, Timestamp
-from swarmd.ports.volumes import Progress
+from swarmd.ports.volumes import FolderKind, Progress
 
 _T = TypeVar("_T")
 _CONFIG = b"""
@@ -131,9 +131,12 @@ class HostVolumeFiles:
         """See `VolumeFiles`."""
         # rsync cannot open a file that is only in memory.  The path is passed in a variable, so
         # that it needs no quoting in the configuration.
-        with tempfile.NamedTemporaryFile(
-            prefix="swarmd-rsyncd-", dir=_CONFIG_DIR, buffering=0
-        ) as config:
+        with (
+            tempfile.NamedTemporaryFile(
+                prefix="swarmd-rsyncd-", dir=_CONFIG_DIR, buffering=0
+            ) as config,
+            programs.make_mount_point() as module,
+        ):
             config.write(_CONFIG)
             # Without --server, rsync 3.5.1 ignores a Unix socket, detaches and listens on port 873.
             argv = ("rsync", "--server", "--daemon", f"--config={config.name}", ".")
@@ -141,10 +144,11 @@ class HostVolumeFiles:
                 connection,
                 lambda end: programs.run(
                     argv,
-                    environment={"VOLUME": path},
+                    environment={"VOLUME": module},
                     stdin=end,
                     stdout=end,
-                    volumes=[path],
+                    volumes=[module],
+                    binds={module: path},
                     old_kernel=OldKernel.RUN,
                 ),
             )
@@ -279,6 +283,28 @@ class HostVolumeFiles:
     async def discard_staged(self, root: str) -> None:
         """See `VolumeFiles`."""
         await asyncio.to_thread(staging.discard, root)
+
+    async def inspect_folder(self, path: str) -> FolderKind:
+        """See `VolumeFiles`."""
+        return await asyncio.to_thread(host_folders.inspect, path)
+
+    async def fingerprint_folder(self, path: str) -> str:
+        """See `VolumeFiles`."""
+        return await asyncio.to_thread(host_folders.fingerprint, path)
+
+    @contextlib.contextmanager
+    def open_folder(self, path: str) -> Iterator[str]:
+        """See `VolumeFiles`."""
+        with staging.pin(Path(path)) as pinned:
+            yield str(pinned)
+
+    async def stage_folder(self, root: str, name: str) -> None:
+        """See `VolumeFiles`."""
+        await asyncio.to_thread(staging.create_for_folder, root, name)
+
+    async def switch_folder(self, root: str, name: str, suffix: str) -> str:
+        """See `VolumeFiles`."""
+        return await asyncio.to_thread(staging.switch, root, name, suffix)
 
 
 async def _run(path: str, *argv: str) -> None:

@@ -87,7 +87,7 @@ from swarmd.volumes.lookups import absence, homes_of, name_of
 from swarmd.volumes.mirrors.plan import give_up_copy
 from swarmd.volumes.phases import cancelled
 from swarmd.volumes.repository import location_of
-from swarmd.volumes.requests import Request, left_behind, planned, requested
+from swarmd.volumes.requests import Request, list_host_paths, planned, requested
 from swarmd.volumes.slots import (
     assume_moved,
     bound_slots,
@@ -381,7 +381,7 @@ async def create(call: Call) -> Response:
     operation = _build_operation(view, request, run, now)
     call.permitted(view, [PutOperation(record=operation)], now)
     plan = _try_planning(view, operation)
-    warnings = _list_warnings(view, operation)
+    warnings = _list_warnings(view, plan)
     return respond.json(
         {"Operation": shown(view, plan), "NodeID": plan.node_id, "Warnings": warnings}
     )
@@ -418,7 +418,8 @@ def _list_warnings(view: View, operation: Operation) -> list[str]:
         return list(describe_unsaved_data(view, service))
     warnings = [
         f"{path} is a directory of the host, and is not part of the {operation.title}"
-        for path in left_behind(view, service)
+        for path in list_host_paths(view, service)
+        if not (operation.folders or operation.problem or operation.is_in_place)
     ]
     if operation.action is Action.RESTORE and not operation.reads_mirror:
         warnings += _warn_of_newer_mirror(view, operation)

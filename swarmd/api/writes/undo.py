@@ -56,7 +56,7 @@ from swarmd.volumes.lookups import name_of, sharers
 from swarmd.volumes.lost_saves import forget_copies
 from swarmd.volumes.phases import failed
 from swarmd.volumes.repository import location_of
-from swarmd.volumes.requests import left_behind, planned, queued
+from swarmd.volumes.requests import list_host_paths, planned, queued
 from swarmd.volumes.slots import bound_slots, find_slot, list_covering_slots
 from swarmd.volumes.status import status_text
 from swarmd.wire.times import rfc3339
@@ -281,8 +281,8 @@ class UndoDecision(RollbackDecision):
             covering = list_covering_slots(view, service, slot, node)
             if saved.isdisjoint((other.name, number) for other, number in covering):
                 yield f"the data of {service.name}.{slot} was not saved, and stays as it is"
-        for path in (path for service in members for path in left_behind(view, service)):
-            yield f"the host's directory {path} was not saved, and stays as it is"
+        for path in (path for service in members for path in list_host_paths(view, service)):
+            yield f"the host's directory {path} is not restored, and stays as it is"
         for stored in list_versions(view, stack, save.revision).values():
             if image := stored.migrated_by:
                 yield f"a one-off command may have migrated the saved data with {short_image(image)}"

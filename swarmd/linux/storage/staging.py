@@ -20,10 +20,14 @@ from swarmd.linux.storage.trees import sync_file_system
 
 _DIRECTORY = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW
 _PRIVATE = 0o700
+_PUBLIC = 0o755
+_DATA = "_data"
+#: This file beside the staged content says that the folder's former content has been set aside.
+_CLEARED = "cleared"
 
 
 @contextlib.contextmanager
-def _pin(path: Path, start: Path = Path("/")) -> Iterator[Path]:
+def pin(path: Path, start: Path = Path("/")) -> Iterator[Path]:
     """Open the directory at `path` below `start`, and yield a path through its descriptor.
 
     That path keeps leading to the same directory, even if the directory is renamed or replaced.
@@ -63,20 +67,82 @@ def create(root: str, name: str) -> None:
     if mount_points := list_mounts(Path(root)):
         raise ProgramError(f"{mount_points[0]} is a mount inside {root}: unmount it first")
     area = _locate_area(Path(root))
-    with _pin(area.parent) as parent:
+    with pin(area.parent) as parent:
         (parent / area.name).mkdir(_PRIVATE, exist_ok=True)
-    with _pin(area) as pinned:
+    with pin(area) as pinned:
         _check_private(pinned, area)
         (pinned / name).mkdir()
         if Path(root).is_dir():
             _check_renames(pinned, Path(root))
 
 
+def create_for_folder(root: str, name: str) -> None:
+    """See `VolumeFiles.stage_folder`."""
+    for folder in reversed(Path(root).parents[:-1]):
+        with pin(folder.parent) as parent, contextlib.suppress(FileExistsError):
+            (parent / folder.name).mkdir()
+            with pin(Path(folder.name), parent) as made:
+                made.chmod(_PUBLIC)
+    create(root, name)
+    with open_staged(root, name) as place:
+        Path(place, _DATA).mkdir()
+
+
+def is_own_entry(root: Path, name: str) -> bool:
+    """Return whether an entry of `root` is no part of its content.
+
+    If `root` is a mount point, it holds the staging area and its own former contents.
+    """
+    is_ours = name == f".{root.name}.swarmd-incoming" or name.startswith(f".{root.name}-before-")
+    return is_ours or name == "lost+found"
+
+
+def switch(root: str, name: str, suffix: str) -> str:
+    """See `VolumeFiles.switch_folder`."""
+    target = Path(root)
+    area = _locate_area(target)
+    old_content = area.with_name(("." if area.parent == target else "") + target.name + suffix)
+    with pin(target.parent) as parent:
+        (parent / target.name).mkdir(exist_ok=True)
+    with (
+        open_staged(root, name) as place,
+        pin(Path(_DATA), Path(place)) as staged,
+        pin(target) as folder,
+        pin(old_content.parent) as old_parent,
+    ):
+        cleared = Path(place, _CLEARED)
+        if not cleared.exists():
+            _set_aside(target, folder, old_content, old_parent)
+            sync_file_system(int(folder.name), root)
+            cleared.touch()
+            sync_file_system(int(folder.name), root)
+        for entry in os.listdir(staged):
+            if not is_own_entry(target, entry) or not os.path.lexists(folder / entry):
+                os.rename(staged / entry, folder / entry)
+        _copy_access(staged, folder)
+        sync_file_system(int(folder.name), root)
+        return str(old_content) if os.path.lexists(old_parent / old_content.name) else ""
+
+
+def _set_aside(target: Path, folder: Path, old_content: Path, old_parent: Path) -> None:
+    """Move the entries of the pinned `folder` into a private directory, if it has any."""
+    names = [name for name in os.listdir(folder) if not is_own_entry(target, name)]
+    if not names:
+        return
+    (old_parent / old_content.name).mkdir(_PRIVATE, exist_ok=True)
+    with pin(Path(old_content.name), old_parent) as old_folder:
+        _check_private(old_folder, old_content)
+        for name in names:
+            if os.path.lexists(old_folder / name):
+                raise ProgramError(f"{old_content} has {name} already: move that away")
+            os.rename(folder / name, old_folder / name)
+
+
 def _check_renames(area: Path, root: Path) -> None:
     """Check that files can be renamed into `root`, which a project quota forbids."""
     probe = area / ".swarmd-probe"
     probe.mkdir()
-    with _pin(root) as folder:
+    with pin(root) as folder:
         try:
             probe.rename(folder / probe.name).rmdir()
         except OSError as error:
@@ -89,7 +155,7 @@ def _check_renames(area: Path, root: Path) -> None:
 def open_staged(root: str, name: str) -> Iterator[str]:
     """See `VolumeFiles.open_staged`."""
     area = _locate_area(Path(root))
-    with _pin(area) as pinned, _pin(Path(name), pinned) as staged:
+    with pin(area) as pinned, pin(Path(name), pinned) as staged:
         _check_private(pinned, area)
         yield str(staged)
 
@@ -97,8 +163,8 @@ def open_staged(root: str, name: str) -> Iterator[str]:
 def discard(root: str) -> None:
     """See `VolumeFiles.discard_staged`."""
     area = _locate_area(Path(root))
-    with contextlib.suppress(FileNotFoundError), _pin(area.parent) as parent:
-        with _pin(Path(area.name), parent) as pinned:
+    with contextlib.suppress(FileNotFoundError), pin(area.parent) as parent:
+        with pin(Path(area.name), parent) as pinned:
             _check_private(pinned, area)
             for staged in pinned.iterdir():
                 shutil.rmtree(staged)
@@ -110,7 +176,7 @@ def install(root: str, name: str, path: str, suffix: str, file_name: str) -> str
     area = _locate_area(Path(root))
     target = Path(path)
     old_content = area.with_name(".".join(target.relative_to(Path(root).parent).parts) + suffix)
-    with open_staged(root, name) as staged, _pin(old_content.parent) as old_parent:
+    with open_staged(root, name) as staged, pin(old_content.parent) as old_parent:
         if file_name:
             _replace_file(target, Path(staged, file_name), old_parent / old_content.name)
         else:
@@ -124,7 +190,7 @@ def _replace_file(target: Path, staged: Path, old_content: Path) -> None:
     # The engine would follow a link when it mounts the file.
     if staged.is_symlink() or not staged.is_file():
         raise ProgramError(f"the swarm has no regular file for {target}")
-    with _pin(target.parent) as parent:
+    with pin(target.parent) as parent:
         file = parent / target.name
         renames = [(staged, file)]
         if os.path.lexists(file):
@@ -133,17 +199,17 @@ def _replace_file(target: Path, staged: Path, old_content: Path) -> None:
 
 
 def _replace_entries(target: Path, staged: Path, old_content: Path, area: Path) -> None:
-    with _pin(target.parent) as parent:
+    with pin(target.parent) as parent:
         (parent / target.name).mkdir(exist_ok=True)
-    with _pin(target) as folder, contextlib.ExitStack() as stack:
+    with pin(target) as folder, contextlib.ExitStack() as stack:
         renames = []
         old_names = set(os.listdir(folder))
         if area.parent == target:
             old_names.discard(area.name)
         if old_names:
-            old_parent = stack.enter_context(_pin(old_content.parent))
+            old_parent = stack.enter_context(pin(old_content.parent))
             (old_parent / old_content.name).mkdir(_PRIVATE)
-            old_folder = stack.enter_context(_pin(old_content))
+            old_folder = stack.enter_context(pin(old_content))
             _check_private(old_folder, old_content)
             if old_content.parent == target.parent:
                 _copy_access(folder, old_folder)

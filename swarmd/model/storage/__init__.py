@@ -19,6 +19,7 @@ What a spec says about its data:
     undeclared     recognises Redis and Valkey, whose images declare no volume for their data
     migration      whether one version of a service may leave data that another cannot read
     coverage       the mounts that a dump covers, and the mounts that backups leave out
+    host_folders   the folders of the host in which a service may keep data
     dumped_parts   what a dump covers in a volume that is mounted by subpaths
 
 Where the data is:

@@ -11,6 +11,7 @@ import msgspec
 from swarmd.errors import InvalidArgumentError
 from swarmd.model.settings import BACKUP, BACKUP_COMMAND
 from swarmd.model.spec import Mount, ServiceSpec
+from swarmd.model.storage.host_folders import belongs_to_host, list_folder_mounts
 from swarmd.model.storage.volumes import DUMP_COVERS, MIRROR, volumes
 
 #: The value of `DUMP_COVERS` for a dump that holds only a part of a volume.
@@ -71,7 +72,7 @@ def describe_unsaved_mounts(spec: ServiceSpec, *, is_owner: bool = True) -> Iter
     If several services share their data and their node, only one of them, the *owner*, is dumped.
     `is_owner` says whether `spec` is that service.
     """
-    saved = _list_copied_targets(spec)
+    saved = _list_copied_targets(spec) | _list_saved_folder_targets(spec)
     if is_owner and spec.labels.get(BACKUP_COMMAND):
         saved.update(mount.target for mount in list_dumped_mounts(spec))
         if warning := describe_unloadable_dump(spec):
@@ -83,7 +84,20 @@ def describe_unsaved_mounts(spec: ServiceSpec, *, is_owner: bool = True) -> Iter
         )
     for mount in list_data_mounts(spec):
         if mount.target not in saved:
-            yield f"backups leave out {mount.target} of {spec.name}: only named local volumes are saved"
+            yield (
+                f"backups leave out {mount.target} of {spec.name}: only named local volumes and "
+                "folders with data are saved"
+            )
+
+
+def _list_saved_folder_targets(spec: ServiceSpec) -> set[str]:
+    return {mount.target for mount in list_folder_mounts(spec) if not belongs_to_host(mount.path)}
+
+
+def list_unsaved_mounts(spec: ServiceSpec) -> list[Mount]:
+    """Return the writable mounts whose files no backup has."""
+    folders = _list_saved_folder_targets(spec)
+    return [mount for mount in list_uncopied_mounts(spec) if mount.target not in folders]
 
 
 def describe_unmirrored_mounts(spec: ServiceSpec) -> Iterator[str]:

@@ -107,7 +107,7 @@ class Backup(Record, frozen=True, kw_only=True):
     slot: int = 0
     at: Timestamp = 0
     size_bytes: int = 0
-    #: the names of the volumes that were not empty
+    #: the names of the volumes that were not empty; this and `empty` have the paths of host folders too
     filled: tuple[str, ...] = ()
     #: the names of the empty volumes; from `features.FAILOVER_LEVEL` on
     empty: tuple[str, ...] = ()
@@ -161,6 +161,9 @@ class Operation(Record, frozen=True, kw_only=True):
     #: one
     node_id: NodeID = NO_NODE
     volumes: tuple[SlotVolume, ...] = ()
+    #: the normalised paths of the host folders that it moves, saves or restores; from
+    #: `features.LEVEL_0_7` on
+    folders: tuple[str, ...] = ()
     #: set for a backup or an export
     mode: Mode | None = None
     #: for a restore, the backup to restore; for a backup, the slot's last good one

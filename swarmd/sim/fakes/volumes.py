@@ -31,12 +31,14 @@ from swarmd.errors import (
 )
 from swarmd.model.storage.folders import STORE_SUFFIX
 from swarmd.ports import Connection, Timestamp
-from swarmd.ports.volumes import Command, Content, Progress, Repository, Snapshot
+from swarmd.ports.volumes import Command, Content, FolderKind, Progress, Repository, Snapshot
 from swarmd.sim.fakes.engine_state import EngineState, volume_path
 from swarmd.sim.fakes.trees import open_tree, unpack_files
 
 _T = TypeVar("_T")
 _STAGED = ".swarmd-incoming/"
+#: Where each simulated host has mounted a network file system.
+SHARED_MOUNT = "/nfs"
 _DUMP = "dump"
 _CHUNK_BYTES = 256 << 10
 _PROBE_S = 0.1
@@ -274,6 +276,34 @@ class SimVolumeFiles(Programs):
         for path in [path for path in directories if path.startswith(root + _STAGED)]:
             del directories[path]
 
+    async def inspect_folder(self, path: str) -> FolderKind:
+        """See `VolumeFiles`.  A folder is shared if it is below `SHARED_MOUNT`."""
+        writes = (await self._work()).get(path)
+        if path.startswith(f"{SHARED_MOUNT}/"):
+            return FolderKind.SHARED
+        if writes is None:
+            return FolderKind.MISSING
+        return FolderKind.FILLED if writes else FolderKind.EMPTY
+
+    async def fingerprint_folder(self, path: str) -> str:
+        """See `VolumeFiles`."""
+        return hashlib.sha256(msgspec.json.encode((await self._work()).get(path))).hexdigest()
+
+    def open_folder(self, path: str) -> contextlib.AbstractContextManager[str]:
+        """See `VolumeFiles`."""
+        return contextlib.nullcontext(path)
+
+    async def stage_folder(self, root: str, name: str) -> None:
+        """See `VolumeFiles`."""
+        await self.create_staged(root, f"{name}/_data")
+
+    async def switch_folder(self, root: str, name: str, suffix: str) -> str:
+        """See `VolumeFiles`."""
+        directories = await self._work()
+        if f"{root}{_STAGED}{name}/_data" in directories:
+            await self.install_staged(root, f"{name}/_data", root, suffix, "")
+        return root + suffix if root + suffix in directories else ""
+
 
 class SimArchive(Programs):
     """See `ports.volumes.Archive`.  A dump is the content of the container's first volume."""
@@ -339,6 +369,7 @@ class SimArchive(Programs):
         *,
         host: str,
         tags: Sequence[str],
+        folders: Mapping[str, str] | None = None,
     ) -> Snapshot:
         """See `Archive`."""
         listed = await self._open_repository(repository)
@@ -346,6 +377,7 @@ class SimArchive(Programs):
         saved: dict[str, tuple[str, ...] | bytes]
         if isinstance(content, tuple):
             saved = {path.split("/")[-2]: directories[path] for path in content}
+            saved |= {name: directories[path] for name, path in (folders or {}).items()}
         elif isinstance(content, AsyncIterator):
             saved = {_DUMP: b"".join([chunk async for chunk in content])}
         elif isinstance(content, bytes):

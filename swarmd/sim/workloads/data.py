@@ -18,6 +18,7 @@ from swarmd.errors import UnavailableError
 from swarmd.model import settings
 from swarmd.model.labels import NODE_ID_LABEL
 from swarmd.model.node import Node
+from swarmd.model.storage.host_folders import is_folder_name
 from swarmd.model.storage.loss import Loss
 from swarmd.model.storage.operation import OPERATION_LABEL, Action, Operation, Phase
 from swarmd.ports import Container
@@ -304,7 +305,8 @@ class DataChecks:
                     self._mirrored.pop(operation.slot, None)
                     self._given_up.add((operation.slot, operation.source))
                     self._lost.pop(operation.slot, None)
-                    (saved,) = self._world.storage.contents[operation.backup.id].values()
+                    contents = self._world.storage.contents[operation.backup.id]
+                    (saved,) = (contents[name] for name in contents if not is_folder_name(name))
                     assert isinstance(saved, tuple)
                     self._newest[operation.slot] = self._select_own_writes(saved), ""
                     self._restored[operation.slot] = operation.backup.id

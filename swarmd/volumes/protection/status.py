@@ -20,7 +20,11 @@ from swarmd.model.node import Node, PoolState, Role
 from swarmd.model.routing.routes import routes_of
 from swarmd.model.settings import BACKUP, FLOATING_ADDRESS, home_label
 from swarmd.model.spec import SECOND, ServiceSpec
-from swarmd.model.storage.coverage import list_data_mounts, list_uncopied_mounts
+from swarmd.model.storage.coverage import (
+    list_data_mounts,
+    list_uncopied_mounts,
+    list_unsaved_mounts,
+)
 from swarmd.model.storage.mirror import Mirror
 from swarmd.model.storage.operation import Action, Operation, Phase, operation_id
 from swarmd.model.storage.protection import NO_BACKUP, HomeStatus, Status, is_protected
@@ -325,9 +329,10 @@ def _list_project_exposures(
     if len(homes) > 1:
         parts = "; ".join(name_homes(view, [home]) for home in homes)
         yield f"These are copied separately, so at different moments: {parts}."
+    list_left_out = list_unsaved_mounts if location_of(view) else list_uncopied_mounts
     covered = {member.name for home in homes for member in home.members}
     for spec in specs:
-        mounts = list_uncopied_mounts(spec) if spec.name in covered else list_data_mounts(spec)
+        mounts = list_left_out(spec) if spec.name in covered else list_data_mounts(spec)
         for mount in mounts:
             if mount.type != "bind" or not is_system_path(mount.source):
                 source = f" ({mount.source})" if mount.source else ""

@@ -283,3 +283,28 @@ def test_a_token_imports_a_folder_before_the_first_up_and_exports_it(
     own = ("-f", str(tmp_path / "compose.yaml"), "-p", "moved-2", "--node", swarm.host(1))
     said(swarm, "volume", "import", *own, "db", str(tmp_path / "down.tar"))
     assert within(swarm, 1, show, "moved-2_dir.pg") == before
+
+
+def test_a_drain_by_the_docker_command_takes_a_host_folder_along_and_back(swarm: RealSwarm) -> None:
+    """Each host of a lab has its own /etc."""
+    folder = "/etc/uploads/files"
+
+    def on(number: int, script: str) -> str:
+        return swarm.lab.run(swarm.host(number), ["sh", "-ec", script])
+
+    def drain(home: int, other: int) -> None:
+        swarm.docker(1, "node", "update", "--availability=active", swarm.host(other))
+        swarm.docker(1, "node", "update", "--availability=drain", swarm.host(home))
+        swarm.eventually("it has moved", lambda: bool(swarm.containers("uploads", [other])))
+
+    swarm.empty()
+    for number, availability in ((1, "pause"), (2, "active"), (3, "pause")):
+        swarm.docker(1, "node", "update", f"--availability={availability}", swarm.host(number))
+    on(2, f"mkdir -p {folder}; echo one >{folder}/file")
+    flags = ("--name=uploads", "--sticky", f"--mount=type=bind,source={folder},target=/data")
+    said(swarm, "service", "create", "-d", "--no-resolve-image", *flags, *SLEEP)
+    swarm.settled("uploads", 1)
+    drain(2, 3)
+    on(3, f"echo two >>{folder}/file")
+    drain(3, 2)
+    assert on(2, f"cat {folder}/file {folder}-before-*/file") == "one\ntwo\none\n"

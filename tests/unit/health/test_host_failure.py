@@ -157,7 +157,7 @@ async def test_services_that_share_a_home_share_its_fate_and_what_no_backup_hold
 ):
     cluster = Cluster()
     labels = {STICKY: "yes", SHARED_HOME: "db"}
-    bound = replace(DATA, mounts=(Mount(type="bind", source="/srv", target="/uploads"),))
+    bound = replace(DATA, mounts=(Mount(type="bind", source="/home", target="/uploads"),))
     deploy_sticky(cluster, labels=labels)
     deploy_sticky(cluster, "web", labels=labels, container_spec=bound)
     back_up(cluster)

@@ -15,7 +15,7 @@ from swarmd.ports.volumes import Snapshot
 from swarmd.sim.fakes.volumes import SimArchive, SimVolumeFiles
 from swarmd.sim.workloads.data import LOCATION
 from swarmd.volumes.repository import backups_among
-from swarmd.volumes.requests import left_behind
+from swarmd.volumes.requests import list_host_paths
 from swarmd.volumes.status import data_lines
 from tests.unit.volumes.helpers.dumps import run, write
 from tests.unit.volumes.helpers.sharing import SHARING, create, nodes
@@ -183,7 +183,7 @@ def test_what_cannot_be_saved_is_named_and_the_rest_is_saved() -> None:
     mounts = [
         BOUND,
         {"Type": "volume", "Target": "/anonymous"},
-        {"Type": "bind", "Source": "/srv", "Target": "/host"},
+        {"Type": "bind", "Source": "/home", "Target": "/host"},
     ]
 
     async def story() -> None:
@@ -195,8 +195,9 @@ def test_what_cannot_be_saved_is_named_and_the_rest_is_saved() -> None:
         await scene.client.write("service_create", "POST", "", json.dumps(spec).encode())
         backup = await run(scene, "backup")
         assert [volume.name for volume in backup.volumes] == ["photos", "rows"]
-        lines = list(data_lines(scene.view, "app", 0)[-3:])
-        assert [line.split()[3] for line in lines] == ["/bound", "/anonymous", "/host"]
+        lines = list(data_lines(scene.view, "app", 0)[-2:])
+        assert [line.split()[3] for line in lines] == ["/anonymous", "/host"]
+        assert backup.folders == ("/srv",)
         for name, warnings in (("app", lines), ("web", lines), ("worker", [])):
             deployed = scene.view.spec(scene.view.service_named(name))
             assert _list_sharers_gaps(scene.view, deployed) == warnings
@@ -262,9 +263,8 @@ def test_a_home_with_a_host_bound_volume_is_saved_and_restored(labels: dict[str,
         restore = await scene.outcome("restore", **await scene.backed_up())
         assert restore.phase is Phase.DONE
         assert [volume.name for volume in restore.volumes] == ["data-1"]
-        assert list(left_behind(scene.view, scene.view.service_named("db"))) == ["/srv"]
-        with pytest.raises(SwarmError, match="bound is a directory of its host"):
-            await scene.ask("move")
+        assert list(list_host_paths(scene.view, scene.view.service_named("db"))) == ["/srv"]
+        assert (await scene.outcome("move")).folders == ("/srv",)
 
     scene.play(story)
 

@@ -101,7 +101,7 @@ OBSTACLES: dict[str, tuple[Callable[[Facts], None], str]] = {
     "a dump without a command": (lambda f: f.change_backup(mode=Mode.DUMP), "how to load"),
     "a bound folder": (
         lambda f: f.add_mount(Mount(type="bind", source="/srv", target="/srv")),
-        "backups leave out",
+        "only you can restore",
     ),
     "the host's network": (
         lambda f: f.change_template(networks=(NetworkAttachmentConfig(target="host"),)),

@@ -141,7 +141,7 @@ def test_a_time_without_a_backup_is_refused(at: str, error: str) -> None:
 def test_data_that_a_backup_would_omit_causes_a_warning(labels: dict, warned: list[str]) -> None:
     mounts = (
         *(Mount(source=name, target=f"/{name}") for name in "ab"),
-        Mount(type="bind", source="/srv", target="/host"),
+        Mount(type="bind", source="/home", target="/host"),
     )
     template = TaskSpec(container_spec=ContainerSpec(image="db", mounts=mounts), force_update=0)
     found = pitfalls(

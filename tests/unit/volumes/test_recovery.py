@@ -317,7 +317,7 @@ def test_no_restore_is_promised_from_a_dump_that_would_be_refused(
     )
     cluster.commit(PutSpec(record=replace(stored, spec=spec)))
     (backup,) = (op.backup for op in cluster.tables.operations().values() if op.service)
-    cluster.record(Action.BACKUP, backup=replace(backup, mode=mode))
+    cluster.record(Action.BACKUP, backup=replace(backup, mode=mode, empty=("/srv",)))
     cluster.now += SECOND
     age_mirror(cluster, 0)
     assert not forecast(cluster).risk  # the mirror has files

@@ -400,7 +400,8 @@ def describe_plan(operation: Json) -> str:
         if operation["Source"] not in ("", operation["Node"])
         else "on"
     )
-    volumes = f" ({', '.join(operation['Volumes'])})" if operation["Volumes"] else ""
+    sources = [*operation["Volumes"], *operation.get("Folders", ())]
+    volumes = f" ({', '.join(sources)})" if sources else ""
     if not operation["Node"]:
         return f"The {operation['Title']} would be {operation['Text']}."
     task = "stop for a while" if operation["StopsTask"] else "keep running"
@@ -469,6 +470,8 @@ def _describe_move(client: Client, move: Json, *, has_started: bool) -> Iterator
         yield f"{slot} runs on its new volumes now."
         return
     yield f"{slot} is on {move['Node']} now."
+    if folders := move.get("Folders"):
+        yield f"{source} keeps what it had in {', '.join(folders)}."
     if volumes and not has_started:
         yield f"{source} keeps the old copy. Leave it there until {slot} runs."
     elif volumes:

@@ -1,0 +1,207 @@
+"""A slot's folders of the host move with it, and are in its backups, on simulated hosts."""
+
+import asyncio
+import json
+
+import pytest
+
+from swarmd.errors import SwarmError
+from swarmd.model import settings
+from swarmd.model.storage.operation import Phase
+from swarmd.model.storage.volumes import DUMP_COVERS
+from swarmd.sim.world import Machine
+from tests.unit.volumes.scene import DUMPS, Scene
+
+pytestmark = pytest.mark.slow
+
+FOLDER = "/srv/uploads"
+UPLOAD = ("an upload",)
+
+
+async def bind(
+    scene: Scene, *paths: str, labels: dict[str, str] | None = None, has_volume: bool = True
+) -> None:
+    """Let the slot write to these paths, of which `FOLDER` has an upload."""
+    scene.home.engine.directories[FOLDER] = UPLOAD
+    spec = json.loads(scene.spec(labels or {}))
+    container = spec["TaskTemplate"]["ContainerSpec"]
+    binds = [{"Type": "bind", "Source": path, "Target": f"/mnt{path}"} for path in paths]
+    container["Mounts"] = [*(container["Mounts"] if has_volume else ()), *binds]
+    if not has_volume:
+        scene.world.on_act = lambda *_: None
+        scene.checks.follow = lambda *_: []
+    version = await scene.client.version("service_inspect", "db")
+    body = json.dumps(spec).encode()
+    await scene.client.write("service_update", "POST", "db", body, version=version)
+    await asyncio.sleep(10)
+    await scene.runs_on(scene.home)
+
+
+def list_folders(machine: Machine) -> dict[str, tuple[str, ...]]:
+    """What the host has at and beside the folder, with a set-aside copy's time left out."""
+    found = machine.engine.directories.items()
+    return {path.partition("-2")[0]: files for path, files in found if path.startswith("/srv")}
+
+
+@pytest.mark.parametrize("has_volume", [True, False])
+def test_a_drain_takes_the_folder_along_but_no_socket_or_shared_path(has_volume: bool) -> None:
+    scene = Scene()
+
+    async def story() -> None:
+        others = ("/var/run/app.sock", "/var/log", "/nfs/media", f"{FOLDER}/inner")
+        await bind(scene, FOLDER, *others, has_volume=has_volume)
+        scene.home.engine.directories["/nfs/media"] = ("a film",)
+        scene.other.engine.copy_s = 3
+        await scene.set_node(scene.home, Availability="drain")
+        await scene.reaches("move", Phase.STOPPING)
+        scene.home.engine.directories[FOLDER] += ("the last one",)
+        await scene.runs_on(scene.other)
+        await asyncio.sleep(2)
+        assert scene.last("move").folders == ("/nfs/media", FOLDER)
+        assert list_folders(scene.other) == {FOLDER: (*UPLOAD, "the last one")}
+        assert list_folders(scene.home) == list_folders(scene.other)
+        assert "/nfs/media" not in scene.other.engine.directories
+
+    scene.play(story)
+
+
+def test_a_move_copies_over_no_file_and_accepts_the_same_files() -> None:
+    scene = Scene()
+
+    async def story() -> None:
+        await bind(scene, FOLDER)
+        scene.other.engine.directories[FOLDER] = ("somebody else's",)
+        refused = await scene.outcome("move")
+        assert f"{FOLDER} has other files already" in refused.problem
+        assert not refused.has_stopped
+        assert list_folders(scene.other) == {FOLDER: ("somebody else's",)}
+        scene.other.engine.directories[FOLDER] = UPLOAD
+        assert (await scene.outcome("move")).phase is Phase.DONE
+        assert list_folders(scene.other) == {FOLDER: UPLOAD}
+
+    scene.play(story)
+
+
+def test_files_that_appear_during_the_move_end_it() -> None:
+    scene = Scene()
+
+    async def story() -> None:
+        await bind(scene, FOLDER)
+        await scene.ask("move")
+        await scene.reaches("move", Phase.STOPPING)
+        scene.other.engine.directories[FOLDER] = ("somebody else's",)
+        assert "has other files" in (await scene.reaches("move", Phase.FAILED)).problem
+        await scene.runs_on(scene.home)
+        await asyncio.sleep(2)
+        assert list_folders(scene.other) == {FOLDER: ("somebody else's",)}
+
+    scene.play(story)
+
+
+def test_a_move_back_sets_the_former_copy_aside() -> None:
+    scene = Scene()
+
+    async def story() -> None:
+        await bind(scene, FOLDER)
+        await scene.outcome("move")
+        await scene.runs_on(scene.other)
+        scene.other.engine.directories[FOLDER] += ("a newer one",)
+        back = await scene.outcome("move")
+        assert f"had before are now in {FOLDER}-before-" in back.warnings[0]
+        await asyncio.sleep(2)
+        assert list_folders(scene.home) == {
+            FOLDER: (*UPLOAD, "a newer one"),
+            f"{FOLDER}-before": UPLOAD,
+        }
+
+    scene.play(story)
+
+
+@pytest.mark.parametrize("phase", [Phase.OFFLINE, Phase.SWITCHING])
+def test_a_drain_outlasts_a_reboot_of_the_new_node(phase: Phase) -> None:
+    scene = Scene()
+
+    async def story() -> None:
+        await bind(scene, FOLDER)
+        await scene.set_node(scene.home, Availability="drain")
+        await scene.reaches("move", phase)
+        if phase is Phase.SWITCHING:
+            await scene.until(lambda: FOLDER in scene.other.engine.directories)
+            scene.home.engine.directories[FOLDER] += ("written after a restart",)
+        scene.world.kill(scene.other, power=True)
+        await asyncio.sleep(30)
+        scene.world.revive(scene.other)
+        await scene.runs_on(scene.other)
+        assert list_folders(scene.other)[FOLDER] == list_folders(scene.home)[FOLDER]
+
+    scene.play(story)
+
+
+def test_a_folder_of_the_hosts_system_does_not_move() -> None:
+    scene = Scene()
+
+    async def story() -> None:
+        await bind(scene, "/etc")
+        with pytest.raises(SwarmError, match="writes to /etc, which is part of its host"):
+            await scene.ask("move")
+        assert (await scene.outcome("backup")).folders == ()
+
+    scene.play(story)
+
+
+@pytest.mark.parametrize(
+    ("labels", "has_volume"),
+    [
+        ({}, True),
+        ({}, False),
+        ({settings.BACKUP_MODE: "live"}, True),
+        (DUMPS | {DUMP_COVERS: "/d"}, True),
+    ],
+    ids=["stopped", "only a folder", "live", "beside a dump"],
+)
+def test_a_backup_has_the_folder(labels: dict[str, str], has_volume: bool) -> None:
+    scene = Scene()
+
+    async def story() -> None:
+        await bind(scene, FOLDER, labels=labels, has_volume=has_volume)
+        backup = await scene.backed_up()
+        assert FOLDER in scene.last("backup").backup.filled
+        scene.home.engine.directories[FOLDER] = ("damage",)
+        assert (await scene.outcome("trial", **backup)).phase is Phase.DONE
+        await asyncio.sleep(2)
+        assert list_folders(scene.home) == {FOLDER: ("damage",)}
+        assert (await scene.outcome("restore", **backup)).phase is Phase.DONE
+        await scene.runs_on(scene.home)
+        assert list_folders(scene.home) == {FOLDER: UPLOAD, f"{FOLDER}-before": ("damage",)}
+        assert (await scene.outcome("restore", Node="h3", **backup)).phase is Phase.DONE
+        await scene.runs_on(scene.other)
+        assert list_folders(scene.other) == {FOLDER: UPLOAD}
+
+    scene.play(story)
+
+
+def test_a_backup_does_not_hide_a_folder_that_has_lost_its_files() -> None:
+    scene = Scene()
+
+    async def story() -> None:
+        await bind(scene, FOLDER)
+        await scene.backed_up()
+        del scene.home.engine.directories[FOLDER]
+        assert "had some at the last backup" in (await scene.outcome("backup")).problem
+        assert (await scene.outcome("backup", AllowEmpty=True)).phase is Phase.DONE
+
+    scene.play(story)
+
+
+def test_a_restore_spares_the_folder_of_another_slot() -> None:
+    scene = Scene()
+
+    async def story() -> None:
+        await bind(scene, FOLDER)
+        backup = await scene.backed_up()
+        await scene.set_node(scene.other, Labels={settings.home_label("db", 2): "yes"})
+        scene.other.engine.directories[FOLDER] = ("of the second slot",)
+        assert "has other files" in (await scene.outcome("restore", Node="h3", **backup)).problem
+        assert list_folders(scene.other) == {FOLDER: ("of the second slot",)}
+
+    scene.play(story)
