@@ -7,6 +7,7 @@ from tests.benchmarks.tiny import check_run
 pytestmark = pytest.mark.real
 
 RUNS = {
+    "drains": ("--mebibytes=4 --files=4 --rounds=2", "away for # s in the median, and no write"),
     "failover": ("--rounds=1", "the leader's power-off to replacements # # #"),
     "moves": ("--rounds=1 --gaps=0 --replicas=2", "# s # asked 0 lost"),
     "releases": ("--releases=3 --layer=1", "the engine's descriptors # # # #"),
