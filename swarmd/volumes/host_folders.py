@@ -132,6 +132,13 @@ class HostFolders:
             await self._files.stage_folder(path, operation.run)
         await self.check_room(operation, path, size_bytes)
 
+    async def stage_empty(self, operation: Operation, path: str) -> None:
+        """Stage an empty folder, if the path is missing or has what the slot once left there."""
+        kind = await self._files.inspect_folder(path)
+        is_old_copy = (await self._read_note(path)).slot == operation.subject
+        if kind is FolderKind.MISSING or (kind is FolderKind.FILLED and is_old_copy):
+            await self.stage(operation, path, 0)
+
     async def check_room(self, operation: Operation, path: str, size_bytes: int) -> None:
         """Raise unless the disk of the staged content has room for this much more."""
         with self.open_staged(operation, path) as staged:

@@ -96,6 +96,8 @@ def folders_for(view: View, operation: Operation, service: Service) -> tuple[str
     if operation.action is Action.MOVE:
         is_copied = not operation.is_in_place and level_of(view.cluster) >= LEVEL_0_7
         return _list_moved_folders(view, operation, service, node) if is_copied else ()
+    if operation.starts_empty:
+        return list_saved_folders(view, service, operation.slot, node)
     uses_backup = operation.action in (Action.BACKUP, Action.RESTORE, Action.TRIAL)
     if not uses_backup or operation.reads_mirror or operation.stays_on_node or operation.is_undo:
         return ()

@@ -171,6 +171,8 @@ class Step:
             return
         if operation.starts_empty:
             await self._local.prepare(operation, 0, may_run=operation.task_prefixes)
+            for path in operation.folders:
+                await self._transfers.folders.stage_empty(operation, path)
             return
         restore = restore_from_pool if operation.snapshot else restore_old_copies
         try:

@@ -86,6 +86,7 @@ def create_for_folder(root: str, name: str) -> None:
     create(root, name)
     with open_staged(root, name) as place:
         Path(place, _DATA).mkdir()
+        Path(place, _DATA).chmod(_PUBLIC)
 
 
 def is_own_entry(root: Path, name: str) -> bool:

@@ -28,6 +28,7 @@ from swarmd.store.volume_records import list_kept_mounts
 from swarmd.volumes.failover import list_spec_obstacles
 from swarmd.volumes.lookups import sharers
 from swarmd.volumes.mirrors.plan import list_mirrored_volumes
+from swarmd.volumes.slot_folders import list_saved_folders
 from swarmd.volumes.slots import bound_slots, follows_schedule, list_new_homes
 
 
@@ -39,7 +40,8 @@ class Home(NamedTuple):
     node: Node
     members: Sequence[Service]
     volumes: Sequence[str]
-    #: the other nodes that could run the home, best first; none if each replica has its own home
+    #: the other nodes that could run the home, best first; none if each replica has its own home,
+    #: or if it has only host folders, which no mirror copies
     spares: Sequence[Node]
     #: what in its specs prevents a fail-over
     obstacles: Sequence[str]
@@ -113,7 +115,7 @@ def list_placed_tasks(view: View, service: Service) -> list[Task]:
 
 
 def list_homes(view: View, stack: str) -> list[Home]:
-    """Return the homes of `list_services` that have volumes.
+    """Return the homes of `list_services` that have volumes or host folders.
 
     The homes whose owners are best suited to own a merged home come first.
     """
@@ -128,6 +130,8 @@ def list_homes(view: View, stack: str) -> list[Home]:
         obstacles = list(list_spec_obstacles(view, owner, slot, is_mirrored=True))
         if volumes := list_mirrored_volumes(view, owner, slot, node):
             homes.append(Home(owner, slot, node, members, volumes, spares, obstacles))
+        elif list_saved_folders(view, owner, slot, node):
+            homes.append(Home(owner, slot, node, members, (), (), obstacles))
 
     def rank(home: Home) -> tuple[bool, bool, bool, str]:
         spec = view.spec(home.owner)

@@ -223,7 +223,8 @@ class Planner:
         options = self._options
         owner = unit.homes[0].owner
         level = min(level_of(view.cluster), unit.node.feature_level)
-        if not (self._location and options.fills_pools and level >= LEVEL_0_7):
+        has_volumes = any(home.volumes for home in unit.homes)
+        if not (has_volumes and self._location and options.fills_pools and level >= LEVEL_0_7):
             return False
         if SHARED_HOME not in view.bound_spec(owner).labels or not needs_snapshots(view, owner):
             return False
@@ -236,7 +237,7 @@ class Planner:
         pins = (
             advise_on_pinned_mirror(self._view, home.owner, home.slot, home.node, self._stack)
             for home in unit.homes
-            if SHARED_HOME in self._view.bound_spec(home.owner).labels
+            if home.volumes and SHARED_HOME in self._view.bound_spec(home.owner).labels
         )
         return None if unit.has_mirror else next(filter(None, pins), None)
 

@@ -148,3 +148,20 @@ def test_a_host_that_can_have_no_pool_still_gets_backups(pinned: Blog, monkeypat
     assert "each backup stops db" in said
     assert "A pool would end the stops of db, but h2 can have no pool: its kernel" in said
     assert "Each backup and each release stops db" in said
+
+
+def test_a_service_with_only_a_host_folder_gets_backups(one_host: Blog) -> None:
+    blog = one_host
+    blog.grow()
+    deploy = {"labels": {"swarmd.sticky": "yes"}}
+    blog.write_file(dumps={"image": "busybox", "volumes": ["/srv/dumps:/dumps"], "deploy": deploy})
+    assert docker.deploy("blog", sorted).code == 0
+    blog.user.wait(10)
+    home = blog.find_host("dumps")
+    home.engine.directories["/srv/dumps"] = ("a dump",)
+    said = blog.run(f"{PROTECT} blog")
+    assert "has no copy" not in said
+    assert not any(machine.engine.has_pool for machine in blog.world.machines)
+    home.engine.directories["/srv/dumps"] = ("damage",)
+    blog.run("swarmd volume restore blog_dumps")
+    assert home.engine.directories["/srv/dumps"] == ("a dump",)

@@ -205,3 +205,19 @@ def test_a_restore_spares_the_folder_of_another_slot() -> None:
         assert list_folders(scene.other) == {FOLDER: ("of the second slot",)}
 
     scene.play(story)
+
+
+def test_a_slot_that_starts_empty_gets_its_folder_without_the_former_files() -> None:
+    scene = Scene()
+
+    async def story() -> None:
+        await bind(scene, FOLDER, "/srv/more", has_volume=False)
+        await scene.outcome("move")
+        await scene.runs_on(scene.other)
+        scene.world.kill(scene.other, power=True)
+        await asyncio.sleep(30)
+        await scene.client.write("loss_accept", "DELETE", "db.1")
+        await scene.reaches("restore", Phase.DONE)
+        assert list_folders(scene.home) == {FOLDER: (), f"{FOLDER}-before": UPLOAD, "/srv/more": ()}
+
+    scene.play(story)
