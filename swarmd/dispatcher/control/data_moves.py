@@ -12,13 +12,13 @@ from swarmd.model.containers.container_options import options_of
 from swarmd.model.features import LEVEL_0_7
 from swarmd.model.node import Availability, Node, NodeState
 from swarmd.model.service import Service
-from swarmd.model.settings import home_label, is_one_off, is_sticky
+from swarmd.model.settings import home_label, is_one_off
 from swarmd.model.spec import ModeKind, ServiceSpec
 from swarmd.model.storage.operation import Action, Operation, Phase, operation_id
 from swarmd.model.storage.volumes import SHARED_HOME, home_slot
 from swarmd.model.task import Task
 from swarmd.store.entry import level_of
-from swarmd.store.homes import homes_of, is_owner
+from swarmd.store.homes import homes_of, is_bound, is_owner
 from swarmd.store.view import View
 
 
@@ -76,7 +76,7 @@ def is_about_to_move(view: View, service: Service, slot: int, home: Node) -> boo
     if home.status.state is NodeState.DOWN:
         return False
     spec = view.bound_spec(service)
-    if not is_sticky(spec.labels) or spec.mode.kind is not ModeKind.REPLICATED:
+    if not is_bound(view, service, slot) or spec.mode.kind is not ModeKind.REPLICATED:
         return False
     owner, number = home_slot(spec.labels, service.name, slot)
     label = home_label(owner, number)

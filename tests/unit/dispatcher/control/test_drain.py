@@ -13,6 +13,7 @@ from swarmd.model.spec import (
 )
 from swarmd.model.task import TaskState
 from tests.unit.dispatcher.cluster import Cluster, constraints, spec
+from tests.unit.dispatcher.control.helpers.data import start, with_data
 from tests.unit.dispatcher.control.helpers.drain import crowded
 
 FIRST = UpdateConfig(parallelism=1, max_failure_ratio=0.0, order=UpdateOrder.START_FIRST)
@@ -147,3 +148,13 @@ def test_an_invalid_label_is_rejected(text: str) -> None:
     with pytest.raises(InvalidArgumentError, match=r"label swarmd\.min-running: "):
         check_settings({MIN_RUNNING: text})
     assert min_running({MIN_RUNNING: text}, 4) is None
+
+
+def test_only_the_replica_with_the_data_waits_for_a_move() -> None:
+    cluster = start(with_data(image="postgres"))
+    cluster.deploy(with_data(2, image="postgres"))
+    cluster.settle()
+    for node in ("n1", "n2"):
+        cluster.change_node(node, availability=Availability.DRAIN)
+    cluster.settle()
+    assert cluster.nodes_of() == ["n1", "n3"]
