@@ -11,7 +11,7 @@ from swarmd.errors import PreconditionError
 from swarmd.model.features import LEVEL_0_7
 from swarmd.model.node import Node
 from swarmd.model.service import Service
-from swarmd.model.settings import BACKUP_COMMAND
+from swarmd.model.settings import BACKUP_COMMAND, is_sticky
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.storage.coverage import list_dumped_mounts
 from swarmd.model.storage.databases import find_database_volumes
@@ -36,7 +36,17 @@ def _list_mounts(
     distinct_specs = {id(spec): (member, spec) for member, spec in list_specs(view, service, slot)}
     for member, spec in distinct_specs.values():
         for mount in list_folder_mounts(spec):
-            yield member, spec, mount
+            if _holds_data(view, member, mount):
+                yield member, spec, mount
+
+
+def _holds_data(view: View, service: Service, mount: FolderMount) -> bool:
+    """Return whether the folder counts as data.  Without a label, a task must have written to it."""
+    is_volume = mount.source != mount.path
+    if is_volume or is_sticky(view.spec(service).labels):
+        return True
+    binding = view.binding_of(service)
+    return binding is not None and mount.source in binding.folders
 
 
 def _expand(

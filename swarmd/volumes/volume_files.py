@@ -25,8 +25,8 @@ from swarmd.linux import programs
 from swarmd.linux.confinement import OldKernel
 from swarmd.linux.patching import patch_files
 from swarmd.linux.peer_socket import run_connected
-from swarmd.linux.storage.file_systems import list_network_file_systems
 from swarmd.linux.storage import host_folders, staging, tar
+from swarmd.linux.storage.file_systems import list_network_file_systems
 from swarmd.linux.storage.trees import run_with_trees
 from swarmd.model.storage.stamps import MAX_STAMP_BYTES
 from swarmd.ports import Connection, Timestamp

@@ -15,7 +15,6 @@ OWN_LOOPS = {
     "client.polling": "is the one way",
     "client.nodes": "repeats a write at once after a conflict",
     "cli.commands.history": "reads pages",
-    "cli.commands.volume.operations": "moves slots until a node has none",
 }
 #: Modules that read the messages of other software, which has no codes.  `old_errors` reads swarmd's.
 FOREIGN_MESSAGES = {

@@ -91,7 +91,9 @@ IO = {
         "_resets arp conntrack kernel listings netlink overlay_sockets port_users rtnetlink "
         "socket_tables"
     ),
-    "linux.storage": ("_scrub_speed file_systems free_space pool pool_setup staging tar trees"),
+    "linux.storage": (
+        "_scrub_speed file_systems free_space host_folders pool pool_setup staging tar trees"
+    ),
     "manager": (
         "announce_leader atomic_deployments autolock ca_server canary_verdicts gossip_keys "
         "branch_following leader_loops manager raft_membership role_watcher secret_keys "
@@ -114,7 +116,7 @@ IO = {
     "sim.workloads": "application bad_releases client data fleet followers jobs operators outages payloads previews releases repository rivals tenant visitors workload",
     "store": "store",
     "usage": "collector",
-    "volumes": "archives catalog hosts images local loop report repository_watch runner steps transfer restic volume_files",
+    "volumes": "archives catalog host_folders hosts images local loop report repository_watch runner steps transfer restic volume_files",
     "volumes.mirrors": "_pool_growth _pool_health keeper pool saves streams",
     "volumes.stamps": "keeper",
     "volumes.take_over": "_hand_back _site installation runner",

@@ -149,3 +149,18 @@ def test_a_reboot_says_why_the_data_cannot_move(
     refusal = run(site, "swarmd node reboot h2", 1)
     assert "would stop until that is back, because no other node can run it" in refusal
     assert "volume move" not in refusal
+
+
+def test_without_a_label_only_the_written_folder_moves(site: Site) -> None:
+    _, second, third = site.world.machines
+    mounts = (f"--mount type=bind,src=/srv/{name},dst=/{name}" for name in ("rows", "unused"))
+    run(site, "swarmd node update --availability pause h3")
+    second.engine.directories["/srv/rows"] = (ROW,)
+    third.engine.directories["/srv/unused"] = ("of this host",)
+    flags = f"--constraint node.role==worker {' '.join(mounts)}"
+    run(site, f"swarmd service create -d --name plain {flags} busybox")
+    site.user.wait(60)
+    run(site, "swarmd node update --availability active h3")
+    assert "plain.1 is on h3 now" in run(site, "swarmd node drain h2")
+    assert third.engine.directories["/srv/rows"] == (ROW,)
+    assert third.engine.directories["/srv/unused"] == ("of this host",)
