@@ -45,7 +45,9 @@ def must_leave(view: View, owner: Service, slot: int, home: Node) -> bool:
 def describe_moot_move(view: View, move: Operation) -> str:
     """Return why the move is no longer needed, or "" if it is."""
     home = view.node(move.source)
-    for service, slot, node in bound_slots(view, [home]) if home else ():
+    if home is None:
+        return f"the home of {move.subject} was removed from the swarm"
+    for service, slot, node in bound_slots(view, [home]):
         if (service.name, slot) == (move.service, move.slot):
             is_needed = must_leave(view, service, slot, node)
             return "" if is_needed else f"{move.subject} may stay on {name_of(node)} now"

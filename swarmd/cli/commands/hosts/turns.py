@@ -174,7 +174,8 @@ def divide_moves(
     Data stays on the node if no task uses it, or if its service `is_excused` from running.
     """
     own_homes = {home["Slot"]: home for home in homes if home["NodeID"] == node["ID"]}
-    needed, needless = [], []
+    needed = []
+    needless = []
     for move in forecast.get("DataMoves", ()):
         if (home := own_homes.get(move["Slot"])) and move["Phase"] == "done":
             is_used = home["IsWanted"] or len(move["Sharers"]) > 1
