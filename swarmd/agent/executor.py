@@ -55,7 +55,9 @@ from swarmd.model.ids import TaskID
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.storage.operation import INCOMING_INFIX, OPERATION_LABEL, describe_incoming_mount
 from swarmd.model.storage.stamps import WAITING_FOR_DATA, ExpectedCopy
+from swarmd.model.storage.volumes import clean_paths
 from swarmd.model.storage.writers import describe_wait
+from swarmd.model.storage.written import find_mount
 from swarmd.model.task import Task
 from swarmd.ports import Engine, Seconds
 from swarmd.wire.container import ContainerHost, ContainerRequest, container_request
@@ -377,7 +379,7 @@ class Executor:
             return _HOST_UNKNOWN
         image = await self._resolve_image(action)
         request = container_request(
-            action.task,
+            await self._select_image_volumes(action, image or action.image),
             action.spec,
             host,
             action.networks,
@@ -406,6 +408,25 @@ class Executor:
             lost_image="" if image else action.local_image,
             warnings=tuple(warnings),
         )
+
+    async def _select_image_volumes(self, action: Create, reference: str) -> Task:
+        """Return the task with the inherited volumes for which its image or its spec has a place.
+
+        Another node has reported them, and must not be able to put files anywhere else.
+        """
+        task = action.task
+        if not task.image_volumes:
+            return task
+        image = await self._engine.inspect_image(reference)
+        if image is None:
+            raise EngineError(404, f"No such image: {reference}")
+        declared = clean_paths(image.volumes)
+        kept = (
+            mount
+            for mount in task.image_volumes
+            if mount.target in declared or find_mount(action.spec, mount.target)
+        )
+        return msgspec.structs.replace(task, image_volumes=tuple(kept))
 
     async def _resolve_image(self, action: Create) -> str:
         """Return the name or id of the version's image, or "" if its local image is gone."""

@@ -221,7 +221,7 @@ def _service_row(service: Json, tasks: Sequence[ListedTask]) -> Json:
         ),
         "canRollBack": "PreviousSpec" in service,
         "rollbackTarget": _describe_rollback(spec, service.get("PreviousSpec")),
-        "dataOwner": _find_data_owner(spec),
+        "dataOwner": counts.get("DataOwner") or _find_data_owner(spec),
         "ports": [
             _format_port(port, address)
             for port in endpoint.get("Ports", ())

@@ -39,6 +39,7 @@ from swarmd.model.storage.operation import Operation
 from swarmd.model.storage.slot_volumes import SlotVolumes
 from swarmd.model.storage.volume_record import VolumeRecord
 from swarmd.model.storage.volumes import SHARED_HOME
+from swarmd.model.storage.writers import normalise_source
 from swarmd.model.task import Task
 from swarmd.store._copy_on_write import CopyOnWrite
 from swarmd.store.marks import marks_of
@@ -84,7 +85,9 @@ class Tables(CopyOnWrite):
         self._free_virtual_ips(service.id)
         self._index_ports(service.id, self._published_ports(service))
         self._index_groups(service.id, self.bound_spec(service).labels)
-        self._index_sources(service.id, {mount.source for mount in self.spec(service).mounts})
+        self._index_sources(
+            service.id, {normalise_source(mount.source) for mount in self.spec(service).mounts}
+        )
         self._unshare("_services")
         self._services[service.id] = service
         for vip in service.virtual_ips:

@@ -104,7 +104,7 @@ def _select_services(view: View, trial: Operation, owner: Service) -> dict[str, 
     others = [
         service
         for service in view.services_in(stack)
-        if stack and not is_sticky(view.spec(service).labels)
+        if stack and not is_sticky(view.bound_spec(service).labels)
         if any(task.is_active for task in view.tasks_of(service.id).values())
     ]
     services = (*sharers(view, owner, trial.slot), *others)

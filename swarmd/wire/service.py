@@ -140,6 +140,7 @@ class ServiceCounts(msgspec.Struct, frozen=True, rename="pascal"):
     completed_tasks: int = 0
     #: not Docker's: which metric the autoscaler lacks, and what to do
     missing_metric: str | msgspec.UnsetType = msgspec.UNSET
+    data_owner: str | msgspec.UnsetType = msgspec.UNSET
     #: not Docker's: "not run yet", "retrying" or "failed", which the counts do not tell apart
     job_state: str | msgspec.UnsetType = msgspec.UNSET
     #: not Docker's: the percentage of connections that the current version gets as a canary

@@ -55,6 +55,7 @@ from swarmd.model.scheduling.schedule import is_scheduled, schedule_of
 from swarmd.model.service import Service, StoredSpec
 from swarmd.model.settings import autoscaled_hint
 from swarmd.model.spec import ServiceSpec
+from swarmd.model.storage.binding import Scope
 from swarmd.model.storage.homes import describe_lost_protection
 from swarmd.model.storage.volumes import SHARED_HOME
 from swarmd.model.task import TaskState
@@ -600,9 +601,13 @@ def _count_serving(view: View, service: Service) -> ServiceCounts:
         on_serving_nodes += node is not None and node.may_serve
     slots = view.scaled_spec(service).slots
     share = canary_share(view, service)
+    binding = view.binding_of(service)
     return ServiceCounts(
         running_tasks=running,
         desired_tasks=on_serving_nodes if slots is None else slots,
+        data_owner=(binding.owner or service.name)
+        if binding and binding.scope is not Scope.NONE
+        else msgspec.UNSET,
         missing_metric=(service.scaling and service.scaling.problem) or msgspec.UNSET,
         canary_share=msgspec.UNSET if share is None else share,
     )

@@ -20,6 +20,7 @@ from swarmd.model.ids import NodeID
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.node import Node, NodeState
 from swarmd.model.settings import home_service
+from swarmd.model.storage.binding import Binding
 from swarmd.model.storage.data_labels import OLD_COPY, make_data_labels
 from swarmd.model.storage.folders import STORE_SUFFIX, is_store
 from swarmd.model.storage.operation import KEPT_SUFFIX, Action
@@ -80,6 +81,14 @@ def is_busy(view: View, stack: str) -> bool:
     )
 
 
+def _list_bindings(view: View, stack: str) -> list[Binding]:
+    """Return the bindings that the stack's removed services have left."""
+    left = (
+        binding for binding in view.bindings().values() if binding.image.startswith(f"{stack}/")
+    )
+    return [binding for binding in left if _is_removed_service(view, stack, binding.id)]
+
+
 def is_disposable(
     view: View, expiry: Expiry, node_id: NodeID, volume: Volume, inventory: Inventory | None = None
 ) -> bool:
@@ -90,7 +99,8 @@ def is_disposable(
 
     Two kinds of volume have no label. The first holds the uploaded versions of a project's folder
     (`is_store`), and only `swarmd up` creates it. The second is a copy that a mirror or a restore
-    has set aside under another name. Such a copy is disposable if its original is disposable.
+    has set aside under another name. Such a copy is disposable if its original is disposable.  An
+    anonymous volume is the stack's if the binding of one of its services names it.
     """
     name = KEPT_SUFFIX.sub("", volume.name)
     is_copy = name != volume.name
@@ -109,7 +119,15 @@ def is_disposable(
         and is_stack_volume(view, expiry.id, volume)
         and node_id in expiry.clean_nodes
     )
-    if not is_created or volume.driver != "local" or volume.options or not view.node(node_id):
+    is_anonymous = any(
+        name == one.volume for left in _list_bindings(view, expiry.id) for one in left.image_volumes
+    )
+    if (
+        not (is_created or is_anonymous)
+        or volume.driver != "local"
+        or volume.options
+        or not view.node(node_id)
+    ):
         return False
     names = (volume.name, name.removesuffix(STORE_SUFFIX))
     if any(fnmatchcase(candidate, shared) for candidate in names for shared in expiry.shared):
@@ -246,6 +264,8 @@ def _forget_homes(view: View, stack: str, now: Timestamp) -> Iterator[Change]:
         yield Delete(kind=Kind.LOSS, id=label)
     for label in list_data_labels(view, stack, view.failovers()):
         yield Delete(kind=Kind.FAILOVER, id=label)
+    for binding in _list_bindings(view, stack):
+        yield Delete(kind=Kind.BINDING, id=binding.id)
     for operation in view.operations().values():
         if operation.has_ended and _is_removed_service(view, stack, operation.service):
             yield Delete(kind=Kind.OPERATION, id=operation.id)

@@ -35,9 +35,10 @@ from swarmd.model.service import Service
 from swarmd.model.settings import home_label, is_sticky, move_after
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.storage.binding import Binding, Scope
-from swarmd.model.storage.databases import find_database_volumes
+from swarmd.model.storage.databases import keeps_own_files
 from swarmd.model.storage.slot_volumes import SlotVolumes
 from swarmd.model.storage.volumes import KEPT_HOME, PROTECTED, SHARED_HOME
+from swarmd.model.storage.writers import normalise_source
 from swarmd.model.storage.written import with_image_volumes
 from swarmd.model.task import Task
 from swarmd.ports import Timestamp
@@ -96,7 +97,7 @@ class _Chooser:
         if any(map(is_per_slot, self._data)):
             is_new = self._binding.scope is not Scope.EACH
             return Choice(Scope.EACH, homes=self._locate_slots() if is_new else {})
-        is_database = bool(self._data and find_database_volumes(self._spec))
+        is_database = bool(self._data and keeps_own_files(self._spec))
         stays_apart = spreads(self._spec, self._replicas) or (is_database and self._replicas > 1)
         if not stays_apart and (owner := self._find_other_owner()):
             return Choice(Scope.SHARED, owner)
@@ -117,9 +118,12 @@ class _Chooser:
         started = [task for task in self._tasks if task.is_wanted and has_started(task)]
         node = self._home or (self._view.node(started[-1].node_id) if started else None)
         volumes = {mount.source for spec in self._specs for mount in list_kept_mounts(spec)}
-        mounted = {mount.source for spec in self._specs for mount in spec.mounts}
+        mounted = {normalise_source(mount.source) for spec in self._specs for mount in spec.mounts}
+        # After a change of its path, a folder may still have the data, or be a typo.
+        has_folder = any(source.startswith("/") for source in self._sources)
+        folders = {one for one in self._binding.folders if has_folder or one in mounted}
         local = {name for name in volumes if not is_remote(self._view, name, node)}
-        return local | mounted.intersection(self._binding.folders)
+        return local | folders
 
     @cached_property
     def _holders(self) -> list[Holder]:
@@ -176,6 +180,13 @@ class _Chooser:
             *(run.node_id for run in reversed(self._runs) if self._data.intersection(run.names)),
             *(holder.node.id for holder in self._unused if holder.node),
             *(run.node_id for run in self._runs if (run.service, run.slot) == (self._name, 1)),
+            *(
+                holder.node.id
+                for holder in self._holders
+                if holder.node
+                and holder.is_foreign(self._view, self._spec)
+                and holder.suits(self._spec)
+            ),
         ]
         if self._replicas > 1:  # only one of them has the original data
             node_ids[:0] = (run.node_id for run in self._runs if self._data.intersection(run.names))
@@ -227,7 +238,10 @@ class _Chooser:
         owners = [
             holder.owner
             for holder in self._holders
-            if holder.owner and holder.owner is not self._service and self._may_join(holder)
+            if holder.owner
+            and holder.owner is not self._service
+            and not holder.is_foreign(view, self._spec)
+            and self._may_join(holder)
             if not self._is_preferred_to(holder, rank)
         ]
         # The owner with the highest rank goes on to join the others, and takes this service along.
@@ -242,8 +256,7 @@ class _Chooser:
             loss = view.losses().get(home_label(self._owner, 1))
             return self._owner if loss and loss.awaits_restore else ""
         name = view.bound_spec(owner).labels.get(SHARED_HOME, owner.name)
-        home = self._find_home(name)
-        if name == self._name or not (self._data or Holder("", home, None).suits(self._spec)):
+        if name == self._name:
             return ""
         return name if find_owner(view, name, self._sources, besides=self._name) else ""
 

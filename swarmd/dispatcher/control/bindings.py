@@ -20,13 +20,15 @@ from swarmd.dispatcher.scheduler.stateful import homes
 from swarmd.model.deployment.project import is_compose
 from swarmd.model.features import LEVEL_0_7
 from swarmd.model.ids import ServiceID
-from swarmd.model.names import image_basename
+from swarmd.model.names import NAMESPACE_LABEL, image_basename
 from swarmd.model.reason import Cause, Reason
 from swarmd.model.service import Service
 from swarmd.model.settings import home_label, is_sticky
+from swarmd.model.spec import ServiceSpec
 from swarmd.model.storage import volume_record
 from swarmd.model.storage.binding import Binding, Scope
 from swarmd.model.storage.volumes import SHARED_HOME
+from swarmd.model.storage.writers import normalise_source
 from swarmd.model.storage.written import find_mount, keeps_anonymous_volume, may_be_bound
 from swarmd.model.task import Task, TaskState
 from swarmd.ports import Timestamp
@@ -79,15 +81,19 @@ def _bind(view: View, service: Service, stored: Binding | None, now: Timestamp) 
 
 def _inherit(view: View, service: Service, left: Binding | None, unbound: Binding) -> Binding:
     """Return the binding with which a service begins: it has the data of a removed namesake."""
-    spec = view.spec(service)
     if left is None:
         return unbound
-    folders = tuple(sorted({mount.source for mount in spec.mounts}.intersection(left.folders)))
-    is_same_image = left.image == image_basename(spec.image)
-    volumes = tuple(
-        mount for mount in left.image_volumes if is_same_image and view.volumes_named(mount.volume)
-    )
-    return replace(unbound, folders=folders, image_volumes=volumes)
+    existing = {
+        image: kept
+        for image, volumes in {**left.left_volumes, left.image: left.image_volumes}.items()
+        if (kept := tuple(mount for mount in volumes if view.volumes_named(mount.volume)))
+    }
+    own = existing.pop(_name_image(view.spec(service)), ())
+    return replace(unbound, folders=left.folders, image_volumes=own, left_volumes=existing)
+
+
+def _name_image(spec: ServiceSpec) -> str:
+    return f"{spec.labels.get(NAMESPACE_LABEL, '')}/{image_basename(spec.image)}"
 
 
 def _add_writes(view: View, service: Service, binding: Binding) -> Binding:
@@ -101,11 +107,11 @@ def _add_writes(view: View, service: Service, binding: Binding) -> Binding:
         for written in task.status.written:
             mount = find_mount(task_spec, written.target)
             if mount and mount.source and (has_one_copy or is_per_slot(mount.source)):
-                folders.add(mount.source)
+                folders.add(normalise_source(mount.source))
             is_new = written.volume and not view.volumes_named(written.volume)
             if is_new and has_one_copy and keeps_anonymous_volume(task_spec, written.target):
                 volumes.setdefault(posixpath.normpath(written.target), written)
-    image = image_basename(spec.image) if volumes else ""
+    image = _name_image(spec) if volumes else ""
     return replace(
         binding, folders=tuple(sorted(folders)), image_volumes=tuple(volumes.values()), image=image
     )
@@ -246,7 +252,7 @@ def release_binding(view: View, service_id: ServiceID, now: Timestamp) -> list[C
 
 def _store_left(binding: Binding) -> Iterator[Change]:
     """Keep a removed service's binding only while it knows of data that no spec names."""
-    if binding.folders or binding.image_volumes:
+    if binding.folders or binding.image_volumes or binding.left_volumes:
         yield PutBinding(record=binding)
     else:
         yield Delete(kind=Kind.BINDING, id=binding.id)

@@ -51,7 +51,6 @@ from swarmd.model.settings import (
     has_ipv6_vip,
     home_label,
     is_stateful,
-    is_sticky,
     move_after,
     port_map,
     value,
@@ -59,6 +58,7 @@ from swarmd.model.settings import (
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.storage.volumes import home_slot
 from swarmd.model.task import Attachment, Task, task_name
+from swarmd.store.homes import is_bound
 from swarmd.store.view import View
 from swarmd.wire.container import hostname_of
 
@@ -253,9 +253,9 @@ def is_abandoned(view: View, task: Task) -> bool:
     service = view.service(task.service_id)
     if service is None:
         return False
-    labels = view.spec(service).labels
-    if not is_sticky(labels):
+    if not is_bound(view, service, task.slot):
         return False
+    labels = view.bound_spec(service).labels
     return home_label(*home_slot(labels, service.name, task.slot)) not in node.homes
 
 

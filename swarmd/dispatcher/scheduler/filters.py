@@ -113,7 +113,7 @@ def pipeline(view: View, task: Task, *, brings_data: bool = False) -> list[Filte
         _feature_filter(
             view, spec, has_image_volumes=view.bound_spec_of(task).mounts != spec.mounts
         ),
-        *_list_volume_filters(view, spec),
+        *_list_volume_filters(view, task),
         _encryption_filter(spec),
         _tunnel_port_filter(view, spec),
         _grants_filter(spec),
@@ -280,7 +280,7 @@ def _data_node_filter(view: View, task: Task) -> Filter | None:
     )
 
 
-def _list_volume_filters(view: View, spec: ServiceSpec) -> list[Filter]:
+def _list_volume_filters(view: View, task: Task) -> list[Filter]:
     """Refuse the nodes that would make up an empty local volume in place of a remote one."""
 
     def make_filter(name: str, node_ids: set[NodeID]) -> Filter:
@@ -294,7 +294,7 @@ def _list_volume_filters(view: View, spec: ServiceSpec) -> list[Filter]:
             tell=lambda _: refusals.lacks_volume(name),
         )
 
-    missing = find_missing_volumes(view, spec) if spec.mounts else {}
+    missing = find_missing_volumes(view, task) if view.spec_of(task).mounts else {}
     return [make_filter(*item) for item in missing.items()]
 
 

@@ -5,6 +5,7 @@ The leader derives it from the spec, the volumes' records and the nodes' reports
 `bind_spec`, which no client sees.
 """
 
+from collections.abc import Mapping
 from enum import StrEnum
 
 from msgspec.structs import replace
@@ -49,8 +50,10 @@ class Binding(Record, frozen=True, kw_only=True):
     folders: tuple[str, ...] = ()
     #: the anonymous volumes to which it has written, and which its later tasks mount
     image_volumes: tuple[WrittenMount, ...] = ()
-    #: the last part of the name of the image that had those volumes
+    #: the stack, and the last part of the name of the image, that had those volumes
     image: str = ""
+    #: the anonymous volumes that removed namesakes have left, by their other values of `image`
+    left_volumes: Mapping[str, tuple[WrittenMount, ...]] = {}
     #: when the service was removed; 0 while it exists
     removed_at: Timestamp = 0
 

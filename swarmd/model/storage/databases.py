@@ -66,6 +66,12 @@ _DATABASES = (
 #: The images and programs of servers that write their `VOLUME` unasked, but mostly serve as caches.
 _CACHES = ("redis", "redis-server", "valkey", "valkey-server", "keydb", "dragonfly", "varnish")
 _PERSISTENCE = re.compile(r"""--appendonly[ =]["']?yes|--save[ =]["']?[1-9]""")
+#: The images of other servers whose replicas form a cluster, and each need files of their own.
+_CLUSTERED = (
+    *("cassandra", "clickhouse", "clickhouse-server", "cockroach", "consul", "couchdb"),
+    *("cp-kafka", "cp-zookeeper", "elasticsearch", "etcd", "influxdb", "kafka", "minio", "nats"),
+    *("neo4j", "opensearch", "prometheus", "rabbitmq", "redpanda", "scylla", "vault", "zookeeper"),
+)
 #: From version 18 on, PostgreSQL's image keeps the files in `docker` below this folder.
 _VERSION_FOLDER = re.compile(r"/var/lib/postgresql/(1[89]|[2-9]\d)(?=(/docker)?$)")
 _DIRECTORY_OPTIONS = ("-D", "--datadir", "--dbpath", "--dir")
@@ -98,6 +104,11 @@ def share_database_files(first: ServiceSpec, second: ServiceSpec) -> bool:
         for source, path in locate_database_files(first)
         for other_source, other_path in locate_database_files(second)
     )
+
+
+def keeps_own_files(spec: ServiceSpec) -> bool:
+    """Whether the spec runs a known server whose replicas must not share a volume."""
+    return bool(find_database_volumes(spec)) or _get_image_name(spec) in _CLUSTERED
 
 
 def is_cache(spec: ServiceSpec) -> bool:

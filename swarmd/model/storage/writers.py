@@ -6,6 +6,7 @@ module.
 
 from __future__ import annotations
 
+import posixpath
 import shlex
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, NamedTuple
@@ -235,3 +236,8 @@ def describe_taken_network(network: str, labels: Mapping[str, str]) -> str:
         cause = f"{text}: Docker Compose made it on this manager, and its project has to give way"
         return str(Advice(cause, [advise_freeing_network(network, project, "")]))
     return text
+
+
+def normalise_source(source: str) -> str:
+    """Return the one spelling of a folder's path, or a volume's name as it is."""
+    return posixpath.normpath(source) if source.startswith("/") else source

@@ -159,6 +159,25 @@ def test_a_remote_volume_elsewhere_does_not_take_a_service_from_its_plain_one():
     assert cluster.nodes_of() == ["n1"]
 
 
+@pytest.mark.parametrize("replicas", [3, None], ids=["replicated", "global"])
+def test_nor_replicas_from_the_plain_volumes_of_their_nodes(replicas):
+    cluster = DataCluster()
+    cluster.deploy(with_data(replicas))
+    cluster.settle()
+    report_remote(cluster, "n2")
+    cluster.deploy(with_data(replicas, force_update=1))
+    cluster.pass_time(60)
+    assert cluster.nodes_of() == ["n1", "n2", "n3"]
+
+
+@pytest.mark.parametrize("source", ["/srv/data/", "/srv", "/srv/dta"])
+def test_another_path_does_not_take_a_service_from_its_folder(source):
+    cluster = start(with_data(1, FOLDER))
+    cluster.deploy(with_data(1, replace(FOLDER, source=source)))
+    cluster.pass_time(60)
+    assert cluster.nodes_of() == ["n1"]
+
+
 # ---- sharing
 
 SHARERS = {
@@ -225,6 +244,34 @@ def test_a_service_that_cannot_share_keeps_volumes_of_its_own(wanted, nodes):
     cluster.settle()
     cluster.crash("new")
     assert (cluster.nodes_of(), cluster.nodes_of("new")) == (["n1"], nodes)
+
+
+def test_a_cluster_keeps_its_volumes_apart_beside_a_single_replica_that_mounts_them():
+    cluster = DataCluster()
+    cluster.deploy(in_stack(1, DATA))
+    cluster.deploy(in_stack(3, DATA, name="consul", image="hashicorp/consul"))
+    cluster.settle()
+    assert cluster.nodes_of("consul") == ["n1", "n2", "n3"]
+
+
+def test_a_reader_with_a_new_constraint_does_not_leave_for_an_empty_volume():
+    cluster = start()
+    for placement in (None, constraints("node.id!=n1")):
+        cluster.deploy(with_data(1, READ, name="reader", placement=placement))
+        cluster.pass_time(60)
+    assert not cluster.misled
+
+
+@pytest.mark.parametrize(
+    "wanted", [with_data(2, READ), with_data(), with_data(2), with_data(labels={STICKY: "yes"})]
+)
+def test_another_stack_runs_with_the_volume_but_gets_no_say_in_its_home(wanted):
+    cluster = start(in_stack(1, DATA, OTHER))
+    cluster.deploy(replace(wanted, name="foreign"))
+    cluster.settle()
+    assert set(cluster.nodes_of("foreign")) == {"n1"}
+    assert [one.name for one in cluster.tables.sharers("web")] == ["web"]
+    cluster.check_rest()
 
 
 KEPT = {STICKY: "yes", SHARED_HOME: "web", KEPT_HOME: "yes"}
@@ -349,6 +396,24 @@ def test_another_image_under_a_former_name_inherits_no_anonymous_volume():
     cluster.deploy(with_data(1, ANONYMOUS, image="nginx"))
     cluster.settle()
     assert cluster.nodes_of() == ["n2"]
+
+
+@pytest.mark.parametrize(
+    ("mount", "between"),
+    [
+        (ANONYMOUS, with_data(1, ANONYMOUS, image="nginx")),
+        (FOLDER, with_data(1, replace(FOLDER, source="/typo"))),
+    ],
+)
+def test_a_namesake_in_between_forgets_no_data(mount, between):
+    cluster = start(with_data(1, mount))
+    data = cluster.list_mounts(cluster.running()[0])
+    for wanted in (between, with_data(1, mount)):
+        remove(cluster)
+        cluster.deploy(wanted)
+        cluster.pass_time(60)
+    (task,) = cluster.running()
+    assert (task.node_id, cluster.list_mounts(task)) == ("n1", data)
 
 
 def test_the_bindings_of_removed_services_are_bounded(monkeypatch):

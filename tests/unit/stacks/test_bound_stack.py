@@ -1,0 +1,44 @@
+"""An image's VOLUME in a plain stack, on a simulated swarm."""
+
+import json
+
+import pytest
+
+from tests.unit.stacks.helpers.expiry import _list_volumes as _list_volumes
+
+pytestmark = pytest.mark.slow
+
+
+def deploy(shop, image):
+    shop.swarm.world.registry.volumes["db:1"] = ("/data",)
+    file = shop.folder / "stack.yml"
+    file.write_text(json.dumps({"services": {"db": {"image": image}}}))
+    shop.ok(f"stack deploy --resolve-image never -c {file} shop")
+    shop.wait(20)
+
+
+def list_mounted(shop):
+    engines = (host.engine for host in shop.swarm.world.machines)
+    containers = (one for engine in engines for one in engine.containers.values())
+    return [mount.volume for one in containers if one.status == "running" for mount in one.mounts]
+
+
+def test_it_is_mounted_only_by_an_image_that_has_a_place_for_it(shop):
+    deploy(shop, "db:1")
+    (volume,) = list_mounted(shop)
+    deploy(shop, "db:2")
+    assert list_mounted(shop) == []
+    deploy(shop, "db:1")
+    assert list_mounted(shop) == [volume]
+
+
+def test_it_goes_when_its_stack_expires(shop):
+    file = shop.folder / "compose.yaml"
+    file.write_text(json.dumps({"services": {"web": {"image": "busybox"}}}))
+    shop.ok(f"up -d -p shop --pull never -f {file} --ttl 1h")
+    deploy(shop, "db:1")
+    assert list_mounted(shop)
+    shop.ok("stack ttl shop 1s")
+    shop.wait(30)
+    assert not any(host.engine.volumes for host in shop.swarm.world.machines)
+    assert not shop.view.bindings()
