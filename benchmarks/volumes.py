@@ -210,9 +210,13 @@ class Slot:
         return self._lab.host_folder(member.host) / "docker" / "volumes" / VOLUME / "_data"
 
     def _container(self, member: Member) -> str:
-        until(lambda: bool(member.api().rows("/containers/json")))
-        (running,) = member.api().rows("/containers/json")
-        return str(running["Id"])
+        def list_tasks() -> list[str]:
+            rows = member.api().rows("/containers/json")
+            return [str(row["Id"]) for row in rows if "swarmd.keeps" not in row["Labels"]]
+
+        until(lambda: bool(list_tasks()))
+        (running,) = list_tasks()
+        return running
 
     def _swarmd(self, *argv: str, text: str = "") -> None:
         manager = f"--host=unix://{self.members[0].process.socket_path}"

@@ -15,6 +15,8 @@ content             reads the manifests that such a check needs from the engine'
 built               verifies the archive of an image that a client has built and uploads
 _incomplete_images  finds the volumes of an image that the engine shows without its configuration
 _image_holders      protects images from prunes
+_volume_holder      protects volumes from prunes
+_idle_program       the program that the volumes' holder runs (pure)
 _removal            removes images and partial pulls from a full disk
 compose             reads what Docker Compose has created
 _installed          reads the written files and the image of a container of Docker Compose

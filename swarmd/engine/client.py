@@ -26,6 +26,7 @@ import msgspec
 
 from swarmd.engine import _image_holders, _installed, _removal, compose, observe, volumes
 from swarmd.engine._incomplete_images import IncompleteImages
+from swarmd.engine._volume_holder import VolumeHolder
 from swarmd.engine.archive import DIGEST
 from swarmd.engine.calls import CALL_S, NO_QUERY, EngineCalls, Query
 from swarmd.engine.content import containerd_dir, read_manifests
@@ -62,6 +63,7 @@ class DockerEngine:
         self._calls = EngineCalls(socket_path, call_s=call_s)
         self._socket_path = socket_path
         self._incomplete_images = IncompleteImages(self._calls)
+        self._volume_holder = VolumeHolder(self, self._calls)
 
     async def __aenter__(self) -> Self:
         await self._calls.open()
@@ -385,51 +387,13 @@ class DockerEngine:
 
     async def remove_volume(self, name: str) -> None:
         """Remove a volume if it exists.  Raises EngineError 409 while a container has it."""
-        if name in await self._list_held_volumes():
-            await self.remove_container(volumes.name_holder(name))
-        with _ignoring_statuses(404):
-            await self._calls.call("DELETE", f"/volumes/{_quote(name)}")
+        async with self._volume_holder.releasing(name):
+            with _ignoring_statuses(404):
+                await self._calls.call("DELETE", f"/volumes/{_quote(name)}")
 
     async def hold_volumes(self, names: Collection[str]) -> None:
-        """Protect exactly these volumes from prunes, each with a container that never runs."""
-        held = await self._list_held_volumes()
-        errors = []
-        for name in sorted(held.symmetric_difference(names)):
-            holder = volumes.name_holder(name)
-            try:
-                if name in held:
-                    await self.remove_container(holder)
-                elif await self.inspect_volume(name):  # A holder would create a missing volume.
-                    await self._create_holder(name)
-            except EngineError as error:  # The other volumes still get their holders.
-                if error.is_unreachable:
-                    raise
-                errors.append(error)
-        if errors:
-            raise errors[0]
-        if held and not names:
-            # If this fails, a prune has removed the image or will do so.
-            with contextlib.suppress(EngineError):
-                await self.remove_image(volumes.HOLDER_IMAGE)
-
-    async def _create_holder(self, volume: str) -> None:
-        holder = volumes.name_holder(volume)
-        image = volumes.HOLDER_IMAGE
-        request = volumes.build_holder_request(volume, image)
-        try:
-            await self.create_container(holder, request)
-        except EngineError as error:
-            if error.status != 404:
-                raise
-            # The holders' image is missing, so import it from an empty archive.
-            query = {"fromSrc": "-", "repo": image}
-            await self._calls.call("POST", "/images/create", query, body=volumes.EMPTY_ARCHIVE)
-            await self.create_container(holder, request)
-
-    async def _list_held_volumes(self) -> set[str]:
-        filters = msgspec.json.encode({"label": [volumes.HOLDER_LABEL]}).decode()
-        listed = await self._calls.call("GET", "/containers/json", {"all": "1", "filters": filters})
-        return volumes.parse_held(listed)
+        """Protect exactly these volumes from prunes, with one running container."""
+        await self._volume_holder.hold(names)
 
     async def list_volumes(self) -> Sequence[Volume]:
         """Return all volumes, with the containers that mount them."""

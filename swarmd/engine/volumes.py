@@ -1,9 +1,10 @@
-"""Parses the engine's responses about volumes, and builds the requests for their holders."""
+"""Parses the engine's responses about volumes, and about the containers that have them."""
 
 import posixpath
 import re
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
+from typing import NamedTuple
 
 import msgspec
 
@@ -15,15 +16,19 @@ from swarmd.ports import Volume
 from swarmd.ports.engine import Writer
 from swarmd.wire.container import CLUSTER_LABEL
 
-#: The label of a holder: a container that never runs, and keeps a prune from deleting the volume
-#: that the label's value names.
+#: The label of a *holder*: a container that keeps prunes from deleting the volumes that it has.
 HOLDER_LABEL = "swarmd.keeps"
-#: The holders' image, which is empty.  Tools such as the Python SDK fail on a container without
-#: one.
-HOLDER_IMAGE = "swarmd-keeps:latest"
-EMPTY_ARCHIVE = bytes(1024)
+HOLDER_PREFIX = "swarmd-keeps-"
 _ALIVE = ("running", "paused", "restarting")
 _ANONYMOUS = re.compile("[0-9a-f]{64}")
+
+
+class Holder(NamedTuple):
+    """A container that keeps prunes from deleting its volumes."""
+
+    name: str
+    volumes: frozenset[str]
+    is_running: bool
 
 
 class _Usage(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
@@ -87,10 +92,11 @@ class _Container(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
         return min(self.names or [self.id], key=lambda name: name.count("/")).removeprefix("/")
 
     @property
-    def held_volume(self) -> str:
-        """The volume that this container holds, or "".  The label alone may come from an image."""
-        volume = (self.labels or {}).get(HOLDER_LABEL, "")
-        return volume if self.name == name_holder(volume) and self.state not in _ALIVE else ""
+    def is_holder(self) -> bool:
+        """Whether the container is a holder.  The label alone may come from an image."""
+        labels = self.labels or {}
+        is_task = TASK_ID_LABEL in labels
+        return HOLDER_LABEL in labels and self.name.startswith(HOLDER_PREFIX) and not is_task
 
 
 class _RestartPolicy(msgspec.Struct, frozen=True, rename="pascal"):
@@ -126,7 +132,7 @@ def listed(volumes: bytes, containers: bytes) -> list[Volume]:
     stopped: defaultdict[str, list[str]] = defaultdict(list)
     targets: dict[str, str] = {}
     for container in decoded(containers, list[_Container]):
-        if container.held_volume:
+        if container.is_holder:
             continue
         users = running if container.state in _ALIVE else stopped
         for mount in container.mounts or ():
@@ -148,30 +154,17 @@ def listed(volumes: bytes, containers: bytes) -> list[Volume]:
     ]
 
 
-def name_holder(volume: str) -> str:
-    """Return the name of the container that holds a volume."""
-    return f"swarmd-keeps-{volume}"
-
-
-def build_holder_request(volume: str, image: str = "") -> bytes:
-    """Return the request that creates a volume's holder."""
-    mount = {"Type": "volume", "Source": volume, "Target": "/kept", "ReadOnly": True}
-    return msgspec.json.encode(
-        {
-            "Image": image,
-            "Entrypoint": ["/never-started"],
-            "Labels": {HOLDER_LABEL: volume},
-            "HostConfig": {
-                "NetworkMode": "none",
-                "Mounts": [{**mount, "VolumeOptions": {"NoCopy": True}}],
-            },
-        }
-    )
-
-
-def parse_held(containers: bytes) -> set[str]:
-    """Return the volumes that have a holder, given the response of `GET /containers/json`."""
-    return {container.held_volume for container in decoded(containers, list[_Container])} - {""}
+def parse_holders(containers: bytes) -> list[Holder]:
+    """Return the holders in the response of `GET /containers/json`."""
+    return [
+        Holder(
+            name=container.name,
+            volumes=frozenset(mount.name for mount in container.mounts or () if mount.name),
+            is_running=container.state in _ALIVE,
+        )
+        for container in decoded(containers, list[_Container])
+        if container.is_holder
+    ]
 
 
 def parse_writers(containers: bytes, cluster_id: str) -> Iterator[Writer]:

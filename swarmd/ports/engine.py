@@ -393,12 +393,12 @@ class Engine(Protocol):
         """Remove a volume.
 
         A missing volume is no error.  Raises EngineError 409 while a container mounts it.  The
-        stopped container with which `hold_volumes` protects it does not count.
+        container with which `hold_volumes` protects it does not count.
         """
         ...
 
     async def hold_volumes(self, names: Collection[str]) -> None:
-        """Keep exactly these volumes from being pruned, as far as a stopped container can."""
+        """Keep exactly these volumes from being pruned, even while swarmd does not run."""
         ...
 
     async def list_volumes(self) -> Sequence[Volume]:

@@ -50,8 +50,8 @@ def _all_are(twin: Twin, service: str, state: str) -> bool:
 
 
 #: What only swarmd shows: why an image was not pulled, which Docker leaves to the log, the name by
-#: which the containerd store keeps an image for a rollback, and the holder of an image.
-_MORE = re.compile(r' \(not pulled: .*?\)(?=" )|swarmd-(kept/|image-).*\n')
+#: which the containerd store keeps an image for a rollback, and the holders of images and volumes.
+_MORE = re.compile(r' \(not pulled: .*?\)(?=" )|swarmd-(kept/|image-|keeps).*\n')
 
 
 @pytest.mark.parametrize("args", LISTS)

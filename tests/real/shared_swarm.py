@@ -84,6 +84,7 @@ def _standalone_containers(hosts: RealSwarm, number: int) -> list[str]:
     listed: list[Any] = hosts.get(number, "/containers/json?all=1")
     own = {
         "com.docker.swarm.task.id",
+        "swarmd.keeps",
         "swarmd.keeps-image",
-    }  # an image's holder outlasts its service
+    }  # holders outlast their services
     return [one["Id"] for one in listed if own.isdisjoint(one["Labels"])]

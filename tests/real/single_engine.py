@@ -114,17 +114,17 @@ def busybox_tar() -> bytes:
 
 
 @contextlib.contextmanager
-def running_engine() -> Iterator[str]:
+def running_engine(store: str = stores.DEFAULT, programs: Path = ENGINE_BIN) -> Iterator[str]:
     """The socket of an engine with the image busybox; its files are gone afterwards."""
     folder = Path(tempfile.mkdtemp(prefix="eng-", dir="/tmp"))
     socket_path = folder / "docker.sock"
-    (folder / "daemon.json").write_text(json.dumps(stores.build_settings(stores.DEFAULT)))
+    (folder / "daemon.json").write_text(json.dumps(stores.build_settings(store)))
     command = (
-        f"ip link set lo up; exec {ENGINE_BIN}/dockerd --data-root {folder}/data "
+        f"ip link set lo up; exec {programs}/dockerd --data-root {folder}/data "
         f"--config-file {folder}/daemon.json "
         f"--exec-root {folder}/exec --pidfile {folder}/pid -H unix://{socket_path}"
     )
-    environment = {**os.environ, "PATH": f"{ENGINE_BIN}:{os.environ['PATH']}:/usr/sbin:/sbin"}
+    environment = {**os.environ, "PATH": f"{programs}:{os.environ['PATH']}:/usr/sbin:/sbin"}
     with (folder / "log").open("wb") as log:
         daemon = subprocess.Popen(
             ["unshare", "--net", "sh", "-c", command],

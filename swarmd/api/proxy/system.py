@@ -4,8 +4,8 @@ The engine's documents are kept as raw JSON per key, so that fields which swarmd
 through untouched. While the engine is down, the last document that was seen is shown with a
 warning.
 
-A kept volume has a service's data. swarmd protects it from prunes by mounting it in a stopped
-container, its holder.
+A kept volume has a service's data. swarmd protects it from prunes with a container that has it, the
+holder.
 """
 
 from collections.abc import Callable, Mapping
@@ -166,7 +166,7 @@ class Merged:
         return await self._upstream.forward(request)
 
     async def volume_remove(self, request: Request) -> Response:
-        """Remove a kept volume together with the container that holds it.
+        """Remove a kept volume, although the holder has it.
 
         The engine answers for any other volume, and for one that cannot be removed.
         """
@@ -177,9 +177,9 @@ class Merged:
         return await self._upstream.forward(request)
 
     async def volume_prune(self, request: Request) -> Response:
-        """Restore the holders of kept volumes, then forward the prune to the engine.
+        """Restore the holder of kept volumes, then forward the prune to the engine.
 
-        `system prune` has just removed those containers.
+        A script that clears up may just have removed all containers.
         """
         if kept_volumes := self._get_kept():
             await kept_volumes.restore_holders()

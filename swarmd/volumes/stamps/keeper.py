@@ -4,8 +4,8 @@ Several nodes may have a volume of the same name.  A *stamp* is a small file bes
 that says which copy this is, so that no task starts on an outdated copy.  The leader sends the node
 the stamps that it expects (`ExpectedCopy`), and the node reports what it finds (`Sighting`).
 
-This module also has the engine *hold* each copy that the swarm keeps: a placeholder container
-mounts the volume, so that `docker volume prune` does not delete it.
+This module also has the engine *hold* each copy that the swarm keeps: a running container,
+the *holder*, has these volumes, so that no prune deletes them.
 """
 
 import asyncio
@@ -95,7 +95,7 @@ class StampKeeper:
         self._session_id = message.session_id
 
     def on_containers_changed(self) -> None:
-        """Scan again, because a prune of containers may have removed those that hold the volumes."""
+        """Scan again, because somebody may have stopped or removed the holder."""
         if self._held_volumes:
             self._wakeup.ring()
 
@@ -156,7 +156,7 @@ class StampKeeper:
     async def restore_holders(self) -> None:
         """Hold the volumes again before a prune of volumes.
 
-        A prune of containers may just have removed their holders.
+        Somebody may just have removed their holder.
         """
         if self._held_volumes:
             async with self._reporting:

@@ -20,7 +20,6 @@ from tools.lab.waits import stretch
 pytestmark = pytest.mark.real
 
 VOLUME = "blog_data"
-HOLDER = "swarmd-keeps-blog_data"
 UP = "up -d --pull never --remove-orphans"
 
 
@@ -67,10 +66,9 @@ class Blog:
         self.swarm.eventually(f"start {count} on host {number}", has_rows)
 
     def await_holder(self, number: int) -> None:
-        names = ("ps", "--all", "--format", "{{.Names}} {{.State}}")
+        holders = ("ps", "--quiet", "--filter=label=swarmd.keeps", f"--filter=volume={VOLUME}")
         self.swarm.eventually(
-            "the volume is held",
-            lambda: f"{HOLDER} created" in self.swarm.engine_docker(number, *names),
+            "the volume is held", lambda: bool(self.swarm.engine_docker(number, *holders))
         )
 
     def has_volume(self, number: int) -> bool:
@@ -113,7 +111,6 @@ def test_prunes_pass_over_the_current_and_the_old_copy(blog: Blog) -> None:
     for number in (2, 3):
         blog.await_holder(number)
         blog.swarm.engine_docker(number, "container", "prune", "--force")
-        blog.await_holder(number)
         blog.prune_volumes(number)
         # An engine before 23 prunes named volumes too, right after the containers.
         blog.swarm.docker(number, "system", "prune", "--force", "--volumes")
@@ -128,8 +125,8 @@ def test_the_sdk_lists_the_images_of_all_containers(blog: Blog) -> None:
     socket = blog.swarm.lab.socket_path(blog.swarm.host(2))
     client = docker.DockerClient(f"unix://{socket}", version="auto")
     with contextlib.closing(client):
-        images = {c.name: c.image.tags for c in client.containers.list(all=True)}
-    assert images[HOLDER] == ["swarmd-keeps:latest"]
+        images = [c.image.tags for c in client.containers.list(all=True)]
+    assert ["swarmd-keeps:sleep"] in images
 
 
 def test_a_slot_waits_for_a_volume_that_was_removed_behind_its_back(blog: Blog) -> None:
@@ -138,7 +135,7 @@ def test_a_slot_waits_for_a_volume_that_was_removed_behind_its_back(blog: Blog) 
     with pytest.raises(DockerError, match="in use"):
         swarm.engine_docker(3, "volume", "rm", VOLUME)
     swarm.daemons[3].end()
-    swarm.engine_docker(3, "container", "prune", "--force")
+    swarm.engine_docker(3, "rm", "--force", *swarm.engine_docker(3, "ps", "-aq").split())
     blog.prune_volumes(3)
     swarm.start(3)
     assert f"volume {VOLUME} was removed from {swarm.host(3)}" in blog.run(f"{UP} --timeout 10s", 1)

@@ -59,7 +59,7 @@ def update_well(blog: Blog) -> None:
 def drain(blog: Blog) -> None:
     blog.follow("Leave the host")
     blog.address = blog.swarm.ip(2)
-    assert blog.swarm.engine_docker(1, "ps", "--quiet") == ""
+    assert blog.swarm.engine_docker(1, "ps", "--quiet", "--filter=label=swarmd.cluster") == ""
     assert "Nothing had to change" in blog.run("swarmd up")
     assert read_versions(blog) == ("2", "Apache")
 

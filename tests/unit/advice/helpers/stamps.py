@@ -12,7 +12,7 @@ POSTGRES = {**mount(), "image": "postgres:16", "volumes": ["data:/var/lib/postgr
 
 
 def prune(host: Machine) -> None:
-    """As `docker system prune --volumes` before engine 23, which takes the holders first."""
+    """As a prune of volumes just after somebody has removed their holder."""
     engine = host.engine
     for container in [c for c in engine.containers.values() if c.status != "running"]:
         engine.lose(container.id)
