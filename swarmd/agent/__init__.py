@@ -40,6 +40,7 @@ These modules act:
     node_local   creates node-local networks
     files        fetches secrets and configs, and keeps them on a file system in memory
     folders/     brings a project's files into their volumes
+    inheritance  gives a project's task the files that its predecessor wrote outside volumes
     observe      follows the engine's events and health
     remote_volumes  lists the engine's volumes that have a driver or options
     writes       finds the folders and anonymous volumes that tasks have written to

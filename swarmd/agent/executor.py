@@ -115,7 +115,10 @@ class Executor:
         folders: LocalFolders | None = None,
         guard_start: GuardStart = nullcontext,
         admit: Admit | None = None,
+        before_start: Callable[[str], Awaitable[None]] | None = None,
     ) -> None:
+        #: takes the id of a container that nothing keeps from starting
+        self._before_start = before_start
         self._guard_start = guard_start
         self._check_copies = admit
         self._engine = engine
@@ -262,6 +265,8 @@ class Executor:
                 obstacle = await self._check_writers(action) or await self._check_stamps(action)
                 if obstacle:
                     return obstacle
+                if self._before_start:
+                    await self._before_start(container_id)
                 async with self._guard_start(container_id):
                     if self._folders:
                         await self._folders.apply(action.folders)

@@ -32,6 +32,7 @@ from swarmd.agent.files import TaskFiles
 from swarmd.agent.folders.downloads import Downloads
 from swarmd.agent.folders.local import LocalFolders
 from swarmd.agent.homes import HomeMemory
+from swarmd.agent.inheritance import Inheritance
 from swarmd.agent.leases import LeaseKeeper
 from swarmd.agent.local import Local, container_spec
 from swarmd.agent.logs import LogServer
@@ -44,7 +45,7 @@ from swarmd.agent.records import Saved
 from swarmd.agent.remote_volumes import RemoteVolumes
 from swarmd.agent.session import NodeView, SessionLoop
 from swarmd.agent.state import Writer, erase, load
-from swarmd.agent.statuses import with_written
+from swarmd.agent.statuses import with_memory, with_written
 from swarmd.agent.task import Rules, is_working, vacated
 from swarmd.agent.waiting import SteadyClock
 from swarmd.agent.worker import Worker
@@ -209,6 +210,7 @@ class Agent:
                     folders,
                     self._hooks.guard_start,
                     self._hooks.admit,
+                    before_start=Inheritance(ports.engine, worker.tasks, self._warn).hand_down,
                 )
                 await self._reconcile(worker, executor, clock, group)
         finally:
@@ -438,6 +440,15 @@ class Agent:
                 self._sweep_wakeup.ring()
 
     # -- callbacks
+
+    def _warn(self, task_id: TaskID, text: str) -> None:
+        """Add a warning to a task's later statuses."""
+
+        def add(local: Local) -> Local:
+            return with_memory(local, warnings=tuple(dict.fromkeys((*local.memory.warnings, text))))
+
+        if self._running:
+            self._running.worker.change(task_id, add, self._running.clock.now())
 
     async def _fetch_payload(self, task_id: TaskID, kind: str, payload_id: str) -> PayloadData:
         if self._session is None:

@@ -24,7 +24,7 @@ from urllib.parse import quote
 
 import msgspec
 
-from swarmd.engine import _image_holders, _installed, _removal, compose, observe, volumes
+from swarmd.engine import _image_holders, _installed, _layers, _removal, compose, observe, volumes
 from swarmd.engine._incomplete_images import IncompleteImages
 from swarmd.engine._volume_holder import VolumeHolder
 from swarmd.engine.archive import DIGEST
@@ -38,7 +38,15 @@ from swarmd.linux.storage.free_space import commit_deletions
 from swarmd.linux.storage.pool import follow_link
 from swarmd.model.names import short_image
 from swarmd.model.storage.writers import COMPOSE_PROJECT_LABEL
-from swarmd.ports import Container, EngineEvent, EngineInfo, EngineNetwork, LogChunk, Volume
+from swarmd.ports import (
+    Container,
+    EngineEvent,
+    EngineInfo,
+    EngineNetwork,
+    LogChunk,
+    Timestamp,
+    Volume,
+)
 from swarmd.ports.compose import ComposeContainer, Writes
 from swarmd.ports.engine import EngineImage, Exec, Writer
 
@@ -158,6 +166,14 @@ class DockerEngine:
         except EngineError as error:
             if error.status != 409 or "already in progress" not in error.message:
                 raise
+
+    async def inherit_files(self, container_id: str, former_id: str) -> None:
+        """See `Engine.inherit_files`."""
+        await _layers.inherit_files(self._calls, container_id, former_id)
+
+    async def find_inheritance_time(self, container_id: str) -> Timestamp:
+        """See `Engine.find_inheritance_time`."""
+        return await _layers.find_inheritance_time(self._calls, container_id)
 
     async def list_compose_containers(self, project: str) -> Sequence[ComposeContainer]:
         """Return all containers that Docker Compose has created for a project, sorted by name."""

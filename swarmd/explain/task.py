@@ -20,7 +20,7 @@ from swarmd.model.node import NodeState
 from swarmd.model.scheduling.constraints import topology_terms
 from swarmd.model.settings import LEAST_LOAD, PREFER, REBALANCE, STRATEGY
 from swarmd.model.spec import Placement
-from swarmd.model.task import BY_VOLUME, COUNTED_NODES, Choice, Task, TaskState
+from swarmd.model.task import BY_FILES, BY_VOLUME, COUNTED_NODES, Choice, Task, TaskState
 from swarmd.ports import Timestamp
 from swarmd.store.view import View
 from swarmd.wire.times import rfc3339
@@ -133,6 +133,9 @@ def _explain_ranking(view: View, task: Task, placement: Placement) -> Iterator[s
         return
     if task.choice.setting == BY_VOLUME:
         yield "This node has the volume that the slot's previous task wrote to."
+        return
+    if task.choice.setting == BY_FILES:
+        yield "This node has the files that the slot's previous task wrote outside its volumes."
         return
     if task.choice.setting == REBALANCE:
         yield "Rebalancing moved it here, because this node had less than its share."

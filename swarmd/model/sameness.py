@@ -36,6 +36,16 @@ def is_equivalent(old: ServiceSpec, new: ServiceSpec) -> bool:
     return (old.task_template, old.endpoint_spec) == (new.task_template, new.endpoint_spec)
 
 
+def is_same_container(old: ServiceSpec, new: ServiceSpec) -> bool:
+    """Whether both specs are equivalent, apart from where their tasks may run."""
+    return is_equivalent(old, new) or is_equivalent(_run_anywhere(old), _run_anywhere(new))
+
+
+def _run_anywhere(spec: ServiceSpec) -> ServiceSpec:
+    template = msgspec.structs.replace(spec.task_template, placement=None)
+    return msgspec.structs.replace(spec, task_template=template)
+
+
 def is_same_work(old: ServiceSpec, new: ServiceSpec) -> bool:
     """Whether the task templates are equal, ignoring revisions of secrets and configs."""
     if old.docker_socket != new.docker_socket:

@@ -200,6 +200,8 @@ class Attachment(Record, frozen=True, kw_only=True, gc=False):
 COUNTED_NODES = 500
 #: The `Choice.setting` of a task that has returned to the volumes of its slot.
 BY_VOLUME = "volume"
+#: The same for the files that its predecessor wrote outside volumes; from `features.LEVEL_0_7` on.
+BY_FILES = "files"
 
 
 class Choice(Record, frozen=True, kw_only=True, gc=False, array_like=True):

@@ -280,6 +280,21 @@ class Engine(Protocol):
         """
         ...
 
+    async def inherit_files(self, container_id: str, former_id: str) -> None:
+        """Give a container that has never run the files that an ended one has outside its mounts.
+
+        Both must have the same image.  The files are moved all at once and durably, so the former
+        container no longer has them.  Raises ProgramError or OSError if they cannot be moved.
+        """
+        ...
+
+    async def find_inheritance_time(self, container_id: str) -> Timestamp:
+        """Return when `inherit_files` gave a container the files that it has, or 0.
+
+        Raises like that method.
+        """
+        ...
+
     async def list_compose_containers(self, project: str) -> Sequence[ComposeContainer]:
         """Return all containers that Docker Compose has made for a project, ordered by name."""
         ...

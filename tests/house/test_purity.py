@@ -69,7 +69,7 @@ IO = {
     "dispatcher": "down_checks host_watch logs server wakeups",
     "dispatcher.control": "loop",
     "dispatcher.feed": "digest_loop",
-    "engine": "_incomplete_images _removal _volume_holder calls client content log_settings registries tags",
+    "engine": "_incomplete_images _layers _removal _volume_holder calls client content log_settings registries tags",
     "entrance": "_reach draining floating",
     "gossip": "loop",
     "health": "survey",
@@ -92,7 +92,7 @@ IO = {
         "socket_tables"
     ),
     "linux.storage": (
-        "_scrub_speed file_systems free_space host_folders pool pool_setup staging tar trees"
+        "_scrub_speed exchange file_systems free_space host_folders pool pool_setup staging tar trees"
     ),
     "manager": (
         "announce_leader atomic_deployments autolock ca_server canary_verdicts gossip_keys "

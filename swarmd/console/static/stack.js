@@ -68,7 +68,7 @@ const Chores = ({ may, stack, services, source }) => html`
     isHidden=${!services.some((service) => !service.running)} />
   <${Chore} stack=${stack} action="stop" verb="Stop" isDangerous
     isHidden=${services.every((service) => isStopped(service) && !service.limits && !service.schedule)}
-    effect="It stays stopped until you start or deploy it. It then gets new containers: only the files in volumes stay." />
+    effect="It stays stopped until you start or deploy it." />
   ${may("deploy") && html`<${Chore} stack=${stack} action="remove" verb="Remove" isDangerous isHidden=${!services.length}
     effect="Its services, networks and configs go. Its volumes, backups and generated secrets stay." />`}`;
 

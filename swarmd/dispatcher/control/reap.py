@@ -17,6 +17,7 @@ from swarmd.dispatcher.control.reasons import because
 from swarmd.dispatcher.control.slots import Roster, Slot, alone, is_completion, key_of, roster
 from swarmd.dispatcher.control.step import NOTHING, Portion, Step, restart_policy
 from swarmd.dispatcher.control.versions import last_good, list_failed_releases
+from swarmd.dispatcher.scheduler.former_files import find_last_runs
 from swarmd.model.ids import ServiceID, Version
 from swarmd.model.payload import payload_ids
 from swarmd.model.reason import Cause, Reason
@@ -122,13 +123,17 @@ def _find_excess_history(view: View, service: Service) -> Iterable[Task]:
     attempts = restart_policy(view.spec(service)).max_attempts or 0
     limit = max(1, limit, attempts + 1 if attempts else 0)
     service_roster = roster(view, service)
-    for slot in _slots_longer_than(limit, service_roster):
+    long_slots = list(_slots_longer_than(limit, service_roster))
+    last_runs = find_last_runs(view, service) if long_slots else {}
+    for slot in long_slots:
         excess = len(slot.tasks) - limit
         for task in reversed(slot.tasks[1:]):  # oldest first; the newest holds the slot's state
             if excess <= 0:
                 break
             if is_completion(service, task):
                 continue  # without this completed task, the job would repeat the slot's work
+            if last_runs.get(task.slot_key) is task:
+                continue  # its container has the files that the slot's next task inherits
             if not task.is_wanted and _has_no_container(task):
                 excess -= 1
                 yield task

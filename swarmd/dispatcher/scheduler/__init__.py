@@ -18,6 +18,7 @@ partners     pairs tasks that share namespaces or volumes
 stateful     where and when tasks of sticky and ordered services may start
 holders        the homes that hold what a service mounts
 local_volumes  when a slot without a home returns to the node with its volumes
+former_files   when a project's task returns to the files that its predecessor wrote outside volumes
 data_steps   the steps by which a person chooses a copy of a slot's data, or gives one up
 lost_data    the advice for slots whose host is down or gone
 misplaced_data  why the records of a slot's volumes forbid its start, and how to decide

@@ -19,11 +19,12 @@ Source: swarmkit manager/scheduler/scheduler.go.
 import heapq
 import itertools
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 import msgspec
 
 from swarmd.dispatcher.control.slots import Cleanliness
+from swarmd.dispatcher.scheduler import former_files
 from swarmd.dispatcher.scheduler.filters import (
     Candidate,
     Filter,
@@ -50,7 +51,7 @@ from swarmd.dispatcher.scheduler.stateful import (
 )
 from swarmd.model.containers.container_options import options_of
 from swarmd.model.deployment.project import COMPOSE
-from swarmd.model.features import CHOICES_LEVEL, PLACEMENT_LEVEL
+from swarmd.model.features import CHOICES_LEVEL, LEVEL_0_7, PLACEMENT_LEVEL
 from swarmd.model.ids import NodeID, TaskID, Version
 from swarmd.model.node import Node
 from swarmd.model.reason import Cause, Reason
@@ -59,7 +60,15 @@ from swarmd.model.scheduling.dependencies import dependencies
 from swarmd.model.service import Service
 from swarmd.model.settings import LEAST_LOAD, PREFER, STRATEGY
 from swarmd.model.spec import SECOND, ServiceSpec
-from swarmd.model.task import BY_VOLUME, COUNTED_NODES, Choice, Task, TaskState, TaskStatus
+from swarmd.model.task import (
+    BY_FILES,
+    BY_VOLUME,
+    COUNTED_NODES,
+    Choice,
+    Task,
+    TaskState,
+    TaskStatus,
+)
 from swarmd.model.usage import Usage
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, PatchTask, PutTask, level_of
@@ -174,6 +183,7 @@ def _place(
     # home or old copies, and the spec version.
     groups: dict[tuple[int, int], list[Task]] = {}
     changes_left = limit
+    last_runs = former_files.find_last_runs(view, service)
     for task in sorted(waiting, key=lambda task: (task.slot, task.id)):
         pairing = pairings.get(task.spec_version)
         if not (task.node_id or pairing):
@@ -182,6 +192,13 @@ def _place(
             ):
                 changes_left -= 1
                 yield assignment
+                continue
+            if changes_left and (
+                change := _place_with_files(view, service, task, last_runs, context.now)
+            ):
+                changes = _take_new(view, [change], 1)
+                changes_left -= len(changes)
+                yield from changes
                 continue
             bound_slot = task.slot if is_placed_by_slot(view, task) else 0
             groups.setdefault((bound_slot, task.spec_version), []).append(task)
@@ -473,6 +490,28 @@ def _place_with_volumes(view: View, service: Service, task: Task, now: Timestamp
     if not isinstance(placed, PutTask):
         return None
     return PutTask(record=placed.record, reason=Reason(Cause.BEST_NODE))
+
+
+def _place_with_files(
+    view: View, service: Service, task: Task, last_runs: Mapping[str, Task], now: Timestamp
+) -> Change | None:
+    """Assign the task to the node with its predecessor's files, or let it wait for that node.
+
+    Return None if the task is placed like any other.  A home comes before those files.
+    """
+    predecessor = former_files.find_predecessor(view, task, last_runs)
+    if predecessor is None or homes(view, task) or level_of(view.cluster) < LEVEL_0_7:
+        return None
+    node_id = predecessor.node_id
+    keeps_failing = _failures(view, service, task, now)[node_id] >= FAULTS_MANY
+    if keeps_failing and former_files.may_leave(view, service, task):
+        return None
+    choice = Choice(candidates=1, rank=(0, 0, 0), setting=BY_FILES)
+    placed = _confirm_node(view, msgspec.structs.replace(task, node_id=node_id, choice=choice), now)
+    if isinstance(placed, PutTask):
+        return PutTask(record=placed.record, reason=Reason(Cause.BEST_NODE))
+    message = former_files.explain_wait(view, predecessor)
+    return _keep_pending(task, message, now, Cause.SLOT_WAITS) if message else None
 
 
 def _confirm_node(view: View, task: Task, now: Timestamp) -> Change:

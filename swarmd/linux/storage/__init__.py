@@ -12,5 +12,6 @@ trees         the Tree port: single files of a volume
 staging       replaces the content of a host's folder, and follows no link
 file_systems  tells which file systems keep their files on the network
 host_folders  examines a folder of the host that a task mounts
+exchange      swaps two paths atomically
 free_space    tells whether a disk is nearly full, and makes btrfs free deleted files at once
 """

@@ -28,6 +28,7 @@ from swarmd.linux import programs
 from swarmd.linux.confinement import OldKernel
 from swarmd.linux.peer_socket import run_connected
 from swarmd.linux.storage._scrub_speed import find_limit_options, limit_scrub_speed
+from swarmd.linux.storage.exchange import exchange_paths
 from swarmd.model.storage.pool import (
     PARTIAL_SUFFIX,
     POOL_NAME,
@@ -73,8 +74,6 @@ _FSID = slice(16, 32)
 _GET_LABEL = 0x81009431
 _LABEL_BYTES = 256
 _LOOP_SET_DIRECT_IO = 0x4C08
-_AT_FDCWD = -100
-_RENAME_EXCHANGE = 2
 
 _libc = ctypes.CDLL(None, use_errno=True)
 
@@ -597,8 +596,7 @@ def _exchange_for_link(mountpoint: Path, path: Path, former: Path) -> None:
             "of volumes, instead of linking to it"
         )
     former.symlink_to(link_text)
-    if _libc.renameat2(_AT_FDCWD, bytes(former), _AT_FDCWD, bytes(mountpoint), _RENAME_EXCHANGE):
-        raise _make_os_error(mountpoint)
+    exchange_paths(former, mountpoint)
 
 
 def _sync_directory(directory: Path) -> None:

@@ -73,6 +73,13 @@ def is_compose(spec: "ServiceSpec") -> bool:
     return spec.labels.get(COMPOSE) == "yes"
 
 
+def keeps_files(spec: "ServiceSpec") -> bool:
+    """Whether a restarted task gets the files that its predecessor wrote outside its volumes."""
+    container = spec.task_template.container_spec
+    is_writable = container is not None and not container.read_only
+    return is_compose(spec) and is_writable and not spec.mode.kind.is_job
+
+
 def read_adopted_paths(labels: Mapping[str, str]) -> set[str]:
     """Return the paths at which earlier versions of a service had an anonymous volume."""
     return set(filter(None, labels.get(ADOPTED_LABEL, "").split(":")))

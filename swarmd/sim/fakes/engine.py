@@ -22,12 +22,20 @@ from swarmd.ports import (
     EngineInfo,
     EngineNetwork,
     LogChunk,
+    Timestamp,
     Volume,
 )
 from swarmd.ports.compose import ComposeContainer, Writes
 from swarmd.ports.engine import ContainerMount, EngineImage, Exec, Writer
 from swarmd.sim.fakes.engine_requests import CreateRequest
-from swarmd.sim.fakes.engine_state import BROKEN, EngineState, archive_of, fate_of, volume_path
+from swarmd.sim.fakes.engine_state import (
+    BROKEN,
+    EngineState,
+    OwnFiles,
+    archive_of,
+    fate_of,
+    volume_path,
+)
 from swarmd.wire.bridge import BRIDGE_OPTION
 
 
@@ -202,6 +210,20 @@ class SimEngine:
             if asyncio.get_running_loop().time() - killed_at < 1.0:
                 container = msgspec.structs.replace(container, status="running")
             state.on_act("remove", container)
+
+    async def inherit_files(self, container_id: str, former_id: str) -> None:
+        """As `Engine.inherit_files`.  It takes no time."""
+        await self._reach()
+        state = self._state
+        if not {container_id, former_id} <= state.containers.keys():
+            raise EngineError(404, "No such container")
+        names, _ = state.own_files.pop(former_id, OwnFiles())
+        state.own_files[container_id] = OwnFiles(names, state.clock.wall())
+
+    async def find_inheritance_time(self, container_id: str) -> Timestamp:
+        """As `Engine.find_inheritance_time`.  It takes no time."""
+        await self._reach()
+        return self._state.own_files.get(container_id, OwnFiles()).inherited_at
 
     async def list_compose_containers(self, project: str) -> Sequence[ComposeContainer]:
         """As `Engine.list_compose_containers`.  It takes no time."""

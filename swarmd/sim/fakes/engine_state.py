@@ -12,6 +12,7 @@ import json
 import tarfile
 from collections.abc import Callable, Collection, Mapping, Sequence
 from random import Random
+from typing import NamedTuple
 
 import msgspec
 
@@ -173,6 +174,14 @@ class Registry:
         )
 
 
+class OwnFiles(NamedTuple):
+    """The files that a container has outside its mounts."""
+
+    names: tuple[str, ...] = ()
+    #: when it got them from its predecessor, or 0
+    inherited_at: int = 0
+
+
 class EngineState:
     """An engine and its containers. It belongs to the host."""
 
@@ -189,6 +198,8 @@ class EngineState:
     disk_bytes = 100 << 30
     #: How much other data is on that disk.
     other_bytes = 0
+    #: the loop's time when a call last hung or failed
+    failed_at = 0.0
 
     def __init__(
         self,
@@ -220,6 +231,8 @@ class EngineState:
         self.containers: dict[str, Container] = {}
         #: The sources of each container's mounts, by the container's id.
         self.sources: dict[str, tuple[str, ...]] = {}
+        #: For each container, the files that a test has put outside its mounts.
+        self.own_files: dict[str, OwnFiles] = {}
         #: For each project, the details of those `containers` that Docker Compose has created.
         self.projects: dict[str, list[ComposeContainer]] = {}
         self.restart_policies: dict[str, tuple[str, int]] = {}
@@ -270,8 +283,6 @@ class EngineState:
         self.pulling = "answers"
         #: The number of upcoming calls that will fail.
         self.failures = 0
-        #: the loop's time when a call last hung or failed
-        self.failed_at = 0.0
         #: How often the container of each task was started. More than once is a restart.
         self.starts: dict[str, int] = {}
         #: Called with an action such as "start" and its container, at every create, start, end and
@@ -437,6 +448,7 @@ class EngineState:
         """Remove a container and send its destroy event."""
         container = self.containers.pop(container_id)
         del self.sources[container_id]
+        self.own_files.pop(container_id, None)
         self._drop_namespace(container)
         self.tell(container, "destroy")
 

@@ -231,14 +231,13 @@ CASES = {
         {"up": "/app/main.js"},
         {"up": edit({"src/main.js": "1"} | {f"src/node_modules/{n}": "1" for n in range(101)})},
     ),
-    # The differences.  Each has the name of its row in the manual.
     "files outside volumes": Case(
         "",
         shell("store", "ls /tmp"),
-        {"up": "", "write": "note", "up again": ""},
+        {"up": "", "write": "note", "crash": "note", "up again": ""},
         {"write": shell("store", "touch /tmp/note")},
-        difference=Difference("store", {"crash": ""}),
     ),
+    # The differences.  Each has the name of its row in the manual.
     "an anonymous volume or `VOLUME`, after `down`": Case(
         "",
         shell("store", "find /anonymous /db/data -type f | wc -l"),

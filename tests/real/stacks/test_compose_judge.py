@@ -94,8 +94,6 @@ def check_route(swarm: RealSwarm) -> None:
 
 def check_warnings(output: str) -> None:
     for name, words in read_documented_differences().items():
-        if name == "files outside volumes":  # only a take-over sees them: tests/real/data
-            continue
         lines = "\n".join(line for line in output.splitlines() if words in line)
         assert re.search(rf"\b{CASES[name].difference.subject}\b", lines), f"no warning: {name}"
 

@@ -21,6 +21,7 @@ from swarmd.defaults import STOP_GRACE
 from swarmd.errors import ErrorCode, InvalidArgumentError, PreconditionError
 from swarmd.lib.advice import NextStep
 from swarmd.lib.printable import one_line
+from swarmd.model.deployment.project import COMPOSE
 from swarmd.model.settings import BACKUP, BACKUP_COMMAND
 
 _POLL_INTERVAL_S = 0.2
@@ -185,8 +186,9 @@ def _check_stop(target: Target, services: Sequence[Json], flags: Mapping[str, An
                 warn(text)
     if services and not flags["renew_anon_volumes"]:
         _check_volumes(target, services)
-    if services:
-        warn("Tasks start again in new containers: only the files in volumes stay.")
+    plain = (service for service in services if service["Spec"]["Labels"].get(COMPOSE) != "yes")
+    if names := ", ".join(map(target.shorten, plain)):
+        warn(f"{names}: only the files in volumes stay, as for any service of a swarm.")
 
 
 def _check_anonymous(target: Target, services: Sequence[Json], volumes: Sequence[Json]) -> None:
