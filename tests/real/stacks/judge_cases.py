@@ -321,11 +321,11 @@ CASES = {
     "an unhealthy container": Case(
         """
         patient:
-          healthcheck: {test: test ! -e /tmp/ill, interval: 5s, retries: 1}
+          healthcheck: {test: test ! -e /dev/shm/ill, interval: 5s, retries: 1}
         """,
-        shell("patient", "ls /tmp"),
-        {"up": "", "crash": "ill", "up after down": ""},
-        {"crash": shell("patient", "touch /tmp/ill")},
+        shell("patient", "ls /dev/shm"),
+        {"up": "", "crash": "ill", "engine restart": ""},
+        {"crash": shell("patient", "touch /dev/shm/ill")},
         difference=Difference("patient", {"crash": ""}),
     ),
     "a service that has done its work": Case(
