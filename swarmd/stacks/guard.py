@@ -47,10 +47,15 @@ def select_triggers(
     return list(filter(is_trigger, task_failures or failures))
 
 
-def find_risks(view: View, after: View, stack: str, *, is_guarded: bool = True) -> dict[str, str]:
-    """Return the services whose data forbids a rollback to the state in `after`, with the reasons."""
+def list_restored(after: View, stack: str) -> list[StoredSpec]:
+    """Return the versions that a stack's services have in the state `after` a rollback."""
     remaining = map(after.current, after.services_in(stack))
-    restored = [stored for stored in remaining if not is_one_off(stored.spec.labels)]
+    return [stored for stored in remaining if not is_one_off(stored.spec.labels)]
+
+
+def find_risks(view: View, after: View, stack: str, *, is_guarded: bool) -> dict[str, str]:
+    """Return the services whose data forbids a rollback to the state in `after`, with the reasons."""
+    restored = list_restored(after, stack)
     return {
         service.name: risk
         for service in view.services_in(stack)

@@ -108,7 +108,7 @@ def test_no_task_stops_for_an_image_that_cannot_be_pulled(site):
 
 
 @pytest.mark.parametrize("command", ["up", STACK_DEPLOY])
-def test_a_migration_goes_first_and_a_failure_takes_all_back(site, blog, command):
+def test_a_migration_goes_first_and_only_its_own_failure_takes_all_back(site, blog, command):
     blog.deploy(command)
     good = site.release()
     assert blog.list_digests() == site.list_running() == {good}
@@ -116,15 +116,21 @@ def test_a_migration_goes_first_and_a_failure_takes_all_back(site, blog, command
     assert acts[:2] == [("start", "blog_migrate"), ("exit", "blog_migrate")]
     assert site.run("stack history blog").count("follow-image") == 1
 
-    for culprit in ("blog_migrate", "blog_worker"):
+    def fail(culprit):
         bad = site.registry.push(TAG)
         blog.fates[culprit, bad] = engine_state.BROKEN
-        site.pass_check()
-        site.pass_check()
-        site.pass_check()
-        assert blog.list_digests() == site.list_running() == {good}
-        assert (("start", "blog_web", bad) in blog.acts) == (culprit == "blog_worker")
-        assert "the deployment of blog failed, and is taken back" in site.run("status")
+        for _ in range(3):
+            site.pass_check()
+        return bad
+
+    bad = fail("blog_migrate")
+    assert blog.list_digests() == site.list_running() == {good}
+    assert ("start", "blog_web", bad) not in blog.acts
+    assert "the deployment of blog failed, and is taken back" in site.run("status")
+
+    bad = fail("blog_worker")
+    assert blog.list_digests() == {bad}
+    assert "may have migrated a database" in site.run("stack history blog")
     assert site.run("stack history blog").count("follow-image") == 3
 
 

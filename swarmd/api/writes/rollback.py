@@ -24,6 +24,7 @@ from swarmd.dispatcher.control.migrations import (
     describe_completed_job,
     describe_database_client,
     describe_migration,
+    describe_stack_risk,
     to_warning,
 )
 from swarmd.dispatcher.control.published import describe_displaced_routes
@@ -58,7 +59,7 @@ from swarmd.model.storage.protection import Protection
 from swarmd.model.storage.volumes import PROTECTED, home_slot
 from swarmd.ports import Timestamp
 from swarmd.stacks.content import Key, live, members, written_since
-from swarmd.stacks.guard import find_risks
+from swarmd.stacks.guard import list_restored
 from swarmd.stacks.manual_settings import find_kept_settings
 from swarmd.stacks.protection import find_protection, list_last_specs
 from swarmd.stacks.unchanged_files import describe_unchanged_files
@@ -170,7 +171,12 @@ class RollbackDecision:
 
         A service that is only a database's client is mentioned only if there is no other risk.
         """
-        risks = find_risks(self._before, self._view, self._target.stack)
+        versions = list_restored(self._view, self._target.stack)
+        risks = {
+            service.name: risk
+            for service in self._before.services_in(self._target.stack)
+            if (risk := describe_stack_risk(self._before, service, versions))
+        }
         client_risk = ""
         for service in self._before.services_in(self._target.stack):
             restored = self._view.service_named(service.name)

@@ -42,6 +42,7 @@ prove            records that a version has worked
 versions         the last good version, and what a new one inherits
 rollback         decides every automatic rollback; makes the change back to an earlier version
 kept_settings    the settings that a rollback does not undo, such as where the data lives
+database_clients  which services may migrate a database in another service
 migrations       finds the data that a new image may have migrated
 logins           the newest credentials for each registry
 revisions        updates services when their secrets and configs change

@@ -5,21 +5,23 @@ A version of a service is *proven* once its tasks were seen to work, and the *la
 the one that was proven last (see `versions`).
 """
 
-import re
 from collections.abc import Iterator, Sequence
 
-from swarmd.dispatcher.control.versions import last_good, list_failed_releases, way_back
+from swarmd.dispatcher.control.database_clients import find_named_database, list_waiters
+from swarmd.dispatcher.control.versions import (
+    last_good,
+    list_failed_releases,
+    list_tried_versions,
+    way_back,
+)
 from swarmd.dispatcher.swarm_logins import repository_of
-from swarmd.model.deployment.project import is_compose, short_name
 from swarmd.model.names import NAMESPACE_LABEL, short_image
 from swarmd.model.scheduling.dependencies import Condition, dependencies
 from swarmd.model.service import Service, StoredSpec
 from swarmd.model.settings import is_one_off
-from swarmd.model.spec import ContainerSpec
-from swarmd.model.storage.databases import find_database_volumes
 from swarmd.model.storage.migration import find_adopted_path, find_written_data, is_same_image
 from swarmd.model.storage.volumes import REPLICA_SUFFIX
-from swarmd.model.task import Task, TaskState
+from swarmd.model.task import TaskState
 from swarmd.store.saves import advise_undo
 from swarmd.store.view import View
 
@@ -28,17 +30,22 @@ def list_data_warnings(view: View, service: Service | None, to: StoredSpec | Non
     """Return the warnings about a service's data for a rollback to the version `to`."""
     if not (service and to):
         return []
-    risk = describe_service_risk(view, service, to) or _describe_awaited_job(view, service, to)
-    risk = risk or describe_database_client(view, service, to)
+    risk = describe_service_risk(view, service, to) or describe_network_risk(view, service, to)
     stack = to.spec.labels.get(NAMESPACE_LABEL, "")
     return [to_warning(risk, advise_undo(view, stack))] if risk else []
+
+
+def describe_network_risk(view: View, service: Service, target: StoredSpec) -> str:
+    """Describe how a database in another service may have been migrated since `target`."""
+    risk = _describe_awaited_job(view, service, target)
+    return risk or describe_database_client(view, service, target)
 
 
 def _describe_awaited_job(view: View, service: Service, target: StoredSpec) -> str:
     """Describe the risk from the service, or a job that it awaits, having run a migration.
 
-    A migration over the network leaves no trace except that the job completed, so this risk only
-    gives a warning.  Return "" if there is none.
+    A migration over the network leaves no trace except that the job completed.  Return "" if
+    there is no such risk.
     """
     if is_same_image(view.current(service), target):
         return ""
@@ -61,11 +68,7 @@ def describe_completed_job(view: View, job: Service, former: StoredSpec) -> str:
     current = view.current(job)
     tasks = (task for task in view.tasks_of(job.id).values() if task.state is TaskState.COMPLETE)
     has_completed = any(task.spec_version == current.version for task in tasks)
-    if is_same_image(current, former) or not has_completed:
-        return ""
-    specs = map(view.spec, view.services_in(current.spec.labels.get(NAMESPACE_LABEL, "")))
-    is_awaited = any(dependencies(spec).get(job.name) is Condition.COMPLETED for spec in specs)
-    if not is_awaited:
+    if is_same_image(current, former) or not (has_completed and list_waiters(view, job)):
         return ""
     return (
         f"{job.name} has completed with the new image {short_image(current.spec.image)}, and may "
@@ -74,28 +77,21 @@ def describe_completed_job(view: View, job: Service, former: StoredSpec) -> str:
 
 
 def describe_database_client(view: View, service: Service, former: StoredSpec) -> str:
-    """Describe how a project's service may have migrated a database that it names, or return "".
+    """Describe how a service may have migrated a database that it names, or return "".
 
-    Many applications migrate as they start.  Nothing shows whether one has, so this only warns.
+    Many applications migrate as they start, and nothing shows whether one has.
     """
     current = view.current(service)
     spec = current.spec
-    if not is_compose(spec) or is_same_image(current, former):
+    if is_same_image(current, former):
         return ""
     if not any(is_same_image(current, started) for started in list_started_versions(view, service)):
         return ""
-    # A service names another one as a dependency, or as a word in an environment variable's value.
-    mentioned_names = set(dependencies(spec))
-    for variable in (spec.task_template.container_spec or ContainerSpec()).env:
-        _, _, value = variable.partition("=")
-        mentioned_names.update(re.findall(r"[\w.-]+", value))
-    for other in map(view.spec, view.services_in(spec.labels.get(NAMESPACE_LABEL, ""))):
-        is_named = other.name != spec.name and mentioned_names & {other.name, short_name(other)}
-        if is_named and find_database_volumes(other):
-            return (
-                f"{spec.name} has started the new image {short_image(spec.image)}, and may have "
-                f"migrated the database in {other.name}"
-            )
+    if database := find_named_database(view, spec):
+        return (
+            f"{spec.name} has started the new image {short_image(spec.image)}, and may have "
+            f"migrated the database in {database}"
+        )
     return ""
 
 
@@ -181,27 +177,10 @@ def shares_format(writer: StoredSpec, other: StoredSpec) -> bool:
 def list_started_versions(view: View, service: Service) -> Iterator[StoredSpec]:
     """Yield the last good version, and the later ones that may have had a process."""
     good_version = last_good(view, service)
-    status = service.update_status
-    versions = {
-        task.spec_version for task in view.tasks_of(service.id).values() if _may_have_run(task)
-    }
-    if status and any(view.task(task_id) is None for task_id in status.failed_tasks):
-        versions.add(service.spec_version)  # the history of tasks is too short to tell
+    versions = list_tried_versions(view, service)
     versions.update(stored.version for stored in list_failed_releases(view, service))
     if good_version:
         yield good_version
     for version in sorted(versions):
         if good_version is None or version > good_version.version:
             yield view.specs_of(service.id)[version]
-
-
-def _may_have_run(task: Task) -> bool:
-    """Return whether the task may have started, even if its node has not reported that yet."""
-    if task.state is TaskState.SHUTDOWN:
-        return bool(task.running_at or task.status.container)
-    is_placed = task.state.rank >= TaskState.ASSIGNED.rank
-    return (
-        is_placed
-        and task.state is not TaskState.REJECTED
-        and task.desired_state is not TaskState.READY
-    )

@@ -17,10 +17,12 @@ from typing import NamedTuple
 
 import msgspec
 
+from swarmd.dispatcher.control.database_clients import list_waiters
 from swarmd.dispatcher.control.jobs import updated_job
 from swarmd.dispatcher.control.kept_settings import restore_version
 from swarmd.dispatcher.control.logins import login_for, registry_for, with_other_logins
 from swarmd.dispatcher.control.migrations import (
+    describe_network_risk,
     describe_service_risk,
     describe_stack_risk,
     list_data_warnings,
@@ -29,7 +31,7 @@ from swarmd.dispatcher.control.migrations import (
 from swarmd.dispatcher.control.published import taken_port, taken_route
 from swarmd.dispatcher.control.revisions import outdated
 from swarmd.dispatcher.control.slots import current_tasks
-from swarmd.dispatcher.control.versions import missing, way_back
+from swarmd.dispatcher.control.versions import asks_for_rollbacks, missing, way_back
 from swarmd.dispatcher.scheduler.readiness import cycle_problem
 from swarmd.model.deployment.project import is_compose
 from swarmd.model.deployment.rollout import AUTO_ROLLBACK
@@ -79,9 +81,10 @@ def judge_rollback(
 ) -> Ruling:
     """Decide whether a service is rolled back automatically, and whether with a warning.
 
-    A service of a Compose project is not rolled back if a new image may have migrated its data.
-    Any other service is rolled back as in Docker, unless `is_guarded` is set.  A rollback is
-    guarded if the user has not asked for it, or if bad HTTP responses are the only evidence for it.
+    A service is not rolled back if a new image may have migrated its data or a database that it
+    uses, unless its failure action asks for rollbacks.  Even then its own data stays with the new
+    image if it belongs to a Compose project, or if `is_guarded` is set.  A rollback is guarded if
+    that failure action has not caused it, or if bad HTTP responses are the only evidence for it.
 
     If the whole stack is rolled back, `restored` has the versions that its services would get.
     Then only the risk to the data is checked, because such a rollback also restores the networks,
@@ -90,15 +93,22 @@ def judge_rollback(
     target = None
     if restored is not None:
         risk = describe_stack_risk(view, service, restored)
+        former = next((stored for stored in restored if stored.service_id == service.id), None)
     else:
-        target = way_back(view, service)
+        former = target = way_back(view, service)
         objection = obstacle(view, service, target) or _describe_untried(view, service, target)
         if objection:
             return Ruling(objection=objection)
         assert target is not None, "that is an obstacle"
         risk = describe_service_risk(view, service, target)
-    undo_advice = advise_undo(view, view.spec(service).labels.get(NAMESPACE_LABEL, ""))
-    if risk and (is_guarded or is_compose(view.spec(service))):
+    spec = view.spec(service)
+    is_asked = asks_for_rollbacks(spec)
+    is_forbidden = bool(risk) and (is_guarded or is_compose(spec) or not is_asked)
+    if former and not risk:
+        risk = describe_network_risk(view, service, former)
+        is_forbidden = bool(risk) and not (is_asked or _is_asked_by_waiters(view, service))
+    undo_advice = advise_undo(view, spec.labels.get(NAMESPACE_LABEL, ""))
+    if is_forbidden:
         advice = ". Correct the cause and deploy again"
         if undo_advice:
             advice += ", or roll back with or without the data"
@@ -107,6 +117,12 @@ def judge_rollback(
         return Ruling(objection=risk + advice if target else risk)
     warning = to_warning(risk, undo_advice) if risk else ""
     return Ruling(warning=warning, to=target)
+
+
+def _is_asked_by_waiters(view: View, job: Service) -> bool:
+    """Whether this is a migration, and all services that wait for it ask for rollbacks."""
+    waiters = list_waiters(view, job)
+    return bool(waiters) and all(map(asks_for_rollbacks, waiters))
 
 
 def _describe_untried(view: View, service: Service, to: StoredSpec | None) -> str:

@@ -13,6 +13,7 @@ good version.
 
 from msgspec.structs import replace
 
+from swarmd.dispatcher.control.database_clients import awaits_later_job, find_named_database
 from swarmd.model.deployment.project import is_compose
 from swarmd.model.deployment.rollout import (
     ANSWER_CHECK,
@@ -28,9 +29,9 @@ from swarmd.model.routing.routes import routes_of
 from swarmd.model.sameness import is_equivalent, is_same_work
 from swarmd.model.service import AnswerCheck, Service, StoredSpec
 from swarmd.model.settings import CANARY, updates_image, value
-from swarmd.model.spec import ServiceSpec
+from swarmd.model.spec import FailureAction, ServiceSpec
 from swarmd.model.storage.migration import find_written_data, is_same_image
-from swarmd.model.task import Task
+from swarmd.model.task import Task, TaskState
 from swarmd.model.validation.validate import canary_obstacle
 from swarmd.store.entry import Kind, level_of
 from swarmd.store.rows import ROW_OF
@@ -160,8 +161,8 @@ def slot_version(view: View, service: Service, old: Task | None) -> Version:
         # Do not fall back to a version that may be unable to read the data.
         fallback = find_data_owner(view, service, fallback)
         newer = old_version or view.current(service)
-        could_migrate = _may_have_migrated(newer, fallback)
-        if could_migrate and (old_version or _has_reached_data(view, service)):
+        has_reached_data = old_version is not None or _has_reached_data(view, service)
+        if has_reached_data and _must_stay(view, service, newer, fallback):
             fallback = newer
     if fallback is None:
         return service.task_version
@@ -182,6 +183,51 @@ def _has_reached_data(view: View, service: Service) -> bool:
     )
 
 
+def _must_stay(view: View, service: Service, newer: StoredSpec, older: StoredSpec) -> bool:
+    """Return whether a slot keeps a failing version, because `older` may be unable to read its data.
+
+    A version whose image could not even be pulled has migrated nothing itself.
+    """
+    if is_same_image(newer, older):
+        return False
+    is_asked = asks_for_rollbacks(newer.spec)
+    if not is_asked and awaits_later_job(view, newer.spec, older):
+        return True
+    tried = map(view.specs_of(service.id).__getitem__, list_tried_versions(view, service))
+    if not any(is_same_image(stored, newer) for stored in tried):
+        return False
+    names_database = not is_asked and bool(find_named_database(view, newer.spec))
+    return names_database or _may_have_migrated(newer, older)
+
+
+def list_tried_versions(view: View, service: Service) -> set[Version]:
+    """Return the versions whose tasks may have had a process."""
+    tasks = view.tasks_of(service.id).values()
+    versions = {task.spec_version for task in tasks if _may_have_run(task)}
+    status = service.update_status
+    if status and any(view.task(task_id) is None for task_id in status.failed_tasks):
+        versions.add(service.spec_version)  # the history of tasks is too short to tell
+    return versions
+
+
+def _may_have_run(task: Task) -> bool:
+    """Return whether the task may have started, even if its node has not reported that yet."""
+    if task.state is TaskState.SHUTDOWN:
+        return bool(task.running_at or task.status.container)
+    is_placed = task.state.rank >= TaskState.ASSIGNED.rank
+    return (
+        is_placed
+        and task.state is not TaskState.REJECTED
+        and task.desired_state is not TaskState.READY
+    )
+
+
+def asks_for_rollbacks(spec: ServiceSpec) -> bool:
+    """Return whether the service's failure action is a rollback."""
+    config = spec.update_config
+    return config is not None and config.failure_action is FailureAction.ROLLBACK
+
+
 def _may_have_migrated(newer: StoredSpec, older: StoredSpec) -> bool:
     """Return whether `newer` may have migrated data of `older`, so that falling back is unsafe."""
     return _is_guarded_upgrade(newer, older) and bool(find_written_data(newer.spec, older.spec))
@@ -190,12 +236,16 @@ def _may_have_migrated(newer: StoredSpec, older: StoredSpec) -> bool:
 def _is_guarded_upgrade(newer: StoredSpec, older: StoredSpec) -> bool:
     """Return whether `newer` changes the image of a service whose data we guard against rollbacks.
 
-    We guard a service that belongs to a Compose project, or that swarmd may roll back without a
-    failure action: by `AUTO_ROLLBACK`, after an automatic image update, or for bad answers.
+    We guard every service that does not ask for rollbacks.  One that does is guarded if it belongs to
+    a Compose project, or if swarmd may roll it back for another cause: by `AUTO_ROLLBACK`, after an
+    automatic image update, or for bad answers.
     """
-    labels = newer.spec.labels
-    is_guarded = value(labels, AUTO_ROLLBACK) or updates_image(labels) or newer.answers_failed_at
-    return bool(is_guarded or is_compose(newer.spec)) and not is_same_image(newer, older)
+    spec = newer.spec
+    has_other_cause = (
+        value(spec.labels, AUTO_ROLLBACK) or updates_image(spec.labels) or newer.answers_failed_at
+    )
+    is_guarded = has_other_cause or is_compose(spec) or not asks_for_rollbacks(spec)
+    return bool(is_guarded) and not is_same_image(newer, older)
 
 
 def missing(view: View, spec: ServiceSpec) -> list[str]:

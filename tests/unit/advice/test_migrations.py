@@ -103,19 +103,45 @@ def test_each_way_back_warns_of_a_databases_client(site: Site, way, web, is_warn
     assert (CLIENT_WARNING in run(site, f"swarmd {way}")) is is_warned
 
 
-def test_a_failed_client_of_a_database_goes_back_with_a_warning(site: Site) -> None:
-    write_project(db=POSTGRES, web={"image": "app:1", "depends_on": ["db"]})
-    run(site, f"{UP} --wait")
-    write_project(db=POSTGRES, web={"image": "app:2", "depends_on": ["db"]})
+def crash_at_start(site: Site, name: str, image: str) -> list[str]:
+    """Returns the list to which the image of each later start of that service is added."""
+    started = []
 
     def crash(machine, what, container) -> None:
-        if what == "start" and container.image.startswith("app:2"):
-            site.swarm.loop.call_later(1, machine.engine.exited, container.id, 1)
+        if what == "start" and container.name.startswith(f"blog_{name}."):
+            started.append(container.image.partition("@")[0])
+            if container.image.startswith(image):
+                site.swarm.loop.call_later(1, machine.engine.exited, container.id, 1)
 
     site.world.on_act = crash
-    assert CLIENT_WARNING in run(site, f"{UP} --wait", 1)
-    site.user.wait(20)
-    assert list_running_images(site, "web") == ["app:1"]
+    return started
+
+
+@pytest.mark.parametrize("action", ["", "pause", "rollback"])
+def test_a_failed_client_of_a_database_goes_back_only_if_its_file_asks(site: Site, action) -> None:
+    web = {"depends_on": ["db"]}
+    if action:
+        web["deploy"] = {"update_config": {"failure_action": action}}
+    write_project(db=POSTGRES, web={"image": "app:1", **web})
+    run(site, f"{UP} --wait")
+    write_project(db=POSTGRES, web={"image": "app:2", **web})
+    started = crash_at_start(site, "web", "app:2")
+    said = run(site, f"{UP} --wait", 1)
+    site.user.wait(60)
+    assert CLIENT_WARNING in said or action == "pause"
+    assert ("app:1" in started) is (action == "rollback")
+
+
+def test_no_former_image_returns_after_a_completed_migration(site: Site) -> None:
+    release(site, 1)
+    started = crash_at_start(site, "web", "app:2")
+    write_release(2)
+    run(site, SEND, 1)
+    site.user.wait(15)
+    finish(site, "migrate")
+    site.user.wait(90)
+    assert set(started) == {"app:2"}
+    assert list_running_images(site, "migrate") == []
 
 
 def test_a_rollback_runs_the_migration_only_beside_the_restored_database(site: Site) -> None:

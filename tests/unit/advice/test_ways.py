@@ -170,11 +170,11 @@ CHANGES = {
         ("branch",),
         {"is warned of the guard": True},
     ),
-    "a broken release": (
+    "a broken release after its migration": (
         lambda blog: blog.release(is_broken=True),
         (*FILES, "tag"),
         (),
-        {"is taken back": True},
+        {"is taken back": False},
     ),
 }
 

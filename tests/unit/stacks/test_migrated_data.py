@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from tests.unit.stacks.helpers.bad_up import DATA, list_tags, run
+from tests.unit.stacks.helpers.bad_up import DATA, run
 from tests.unit.stacks.helpers.deployments import deploy
 from tests.unit.stacks.simulated import Shop
 
@@ -27,14 +27,12 @@ def test_up_says_why_its_failure_action_stays_and_which_label_rolls_back(shop: S
     assert "service rollback" not in shop.ok("service explain shop_db")
 
 
-def test_an_atomic_deployment_keeps_a_projects_service_and_warns_of_another(shop: Shop) -> None:
-    assert deploy(shop, {"db": db("app:1")}).code == 0
-    ran = deploy(shop, {"db": db("broken:2")}, "--atomic")
-    assert (WARNING in ran.err, list_tags(shop)) == (True, ["app:1"]), ran
-    project = {"labels": {"swarmd.compose": "yes"}}
-    ran = deploy(shop, {"db": db("broken:3", deploy=project)}, "--atomic")
-    assert "not taken back, because" in ran.err
-    assert shop.specs()["shop_db"].image == "broken:3"
+@pytest.mark.parametrize("action", ["", "rollback"])
+def test_an_atomic_deployment_takes_data_back_only_if_the_file_asks(shop: Shop, action) -> None:
+    assert deploy(shop, {"db": db("app:1", action)}).code == 0
+    ran = deploy(shop, {"db": db("broken:2", action)}, "--atomic")
+    assert (ran.code, "may have migrated" in ran.err) == (1, True), ran
+    assert shop.specs()["shop_db"].image == ("app:1" if action else "broken:2")
 
 
 def test_each_rollback_by_hand_warns_if_it_changes_the_image(shop: Shop) -> None:

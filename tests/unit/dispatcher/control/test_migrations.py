@@ -38,15 +38,15 @@ def test_a_failure_action_spares_only_a_projects_data(labels, has_data, images, 
     assert (RISK in status.message, RISK in status.failure.cause) == (is_told, is_told)
 
 
-def test_a_guarded_rollback_spares_the_data_of_any_service():
+@pytest.mark.parametrize("is_guarded", [False, True])
+def test_nothing_brings_the_old_image_to_a_service_that_does_not_ask(is_guarded):
     scene = Scene(make("app", {}, PAUSE))
+    scene.started.clear()
     scene.ship(make("bad", {}, PAUSE))
-    scene.pass_time(10)
-    asked, guarded = (
-        judge_rollback(scene.tables, scene.service(), is_guarded=flag) for flag in (False, True)
-    )
-    assert (asked.to.spec.image, asked.objection, RISK in asked.warning) == ("app", "", True)
-    assert (guarded.to, RISK in guarded.objection) == (None, True)
+    scene.pass_time(60)
+    ruling = judge_rollback(scene.tables, scene.service(), is_guarded=is_guarded)
+    assert (ruling.to, RISK in ruling.objection) == (None, True)
+    assert scene.started == {("web", "bad")}
 
 
 @pytest.mark.parametrize(
