@@ -54,6 +54,10 @@ class VolumeFiles(Protocol):
         """Note beside the volume's files that the slot's backups were made of this data."""
         ...
 
+    async def unmark(self, path: str) -> None:
+        """Remove the note that `mark` has made, if there is one."""
+        ...
+
     async def can_stamp(self, mountpoint: str) -> bool:
         """Whether swarmd sees the directory in which the engine keeps the volume."""
         ...

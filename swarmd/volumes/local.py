@@ -193,6 +193,14 @@ class LocalVolumes:
             _check_usable(existing[name], may_run)
         return [existing[name] for name in names]
 
+    async def list_unmarked(self, operation: Operation) -> tuple[str, ...]:
+        """Return the slot's volumes of which no backup was made (see `VolumeFiles.mark`)."""
+        found = [await self._engine.inspect_volume(volume.name) for volume in operation.volumes]
+        volumes = filter(None, found)
+        return tuple(
+            [volume.name for volume in volumes if not await self._files.is_marked(volume.path)]
+        )
+
     async def switch(self, operation: Operation) -> tuple[str, ...]:
         """Give the slot's volumes the new data.  Returns the volumes that now have the old data.
 
@@ -232,7 +240,7 @@ class LocalVolumes:
                     renames.append((live.mountpoint, old_copy.mountpoint))
                     kept_names.append(kept_name)
                 renames.append((new.mountpoint, live.mountpoint))
-                await self._files.mark(new.path if new.link else live.mountpoint)
+                await self._pass_mark_on(operation, new, live)
             if kept_name in existing and kept_name not in kept_names:
                 kept_names.append(kept_name)
         await self._files.rename(renames)
@@ -241,6 +249,14 @@ class LocalVolumes:
             live = await self._engine.create_volume(stamp.name, labels[stamp.name])
             await self._files.write_stamp(live.mountpoint, encode_stamp(stamp))
         return tuple(kept_names)
+
+    async def _pass_mark_on(self, operation: Operation, new: Volume, live: Volume) -> None:
+        """Let backups go on from restored or imported data, and from moved data if they did before."""
+        path = new.path if new.link else live.mountpoint
+        if operation.action is not Action.MOVE or await self._files.is_marked(new.path):
+            await self._files.mark(path)
+        else:
+            await self._files.unmark(path)  # an old copy may have left its mark here
 
     async def _was_left_out(self, operation: Operation, new: Volume) -> bool:
         """Return whether a new volume in the pool has no files because the backup lacks it."""

@@ -223,6 +223,8 @@ class Runner:
                 await step.run(order)
         else:
             await step.run(order)
+        if (operation.action, operation.phase) == (Action.MOVE, Phase.OFFLINE):
+            await step.carry_marks(order.source_address)
 
     async def _fetch_order(self, step: Step) -> Order:
         """Fetch the phase's order from the leader, retrying until cancelled.

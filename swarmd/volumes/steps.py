@@ -212,6 +212,20 @@ class Step:
         for folder in move.folders:
             await self._transfers.receive_folder(move, address, folder, self._track_progress())
 
+    async def carry_marks(self, address: str) -> None:
+        """Give a move's filled volumes the marks that the originals have at `address`.
+
+        A volume that was made anew since the last backup has none, so its backups stay refused.
+        """
+        move = self._operation
+        if move.is_in_place:
+            unmarked = await self._local.list_unmarked(move)
+        else:
+            unmarked = await self._transfers.list_unmarked(move, address)
+        for volume, new in zip(move.volumes, await self._local.incoming(move), strict=True):
+            if volume.name not in unmarked:
+                await self._files.mark(new.path)
+
     async def _move_in_place(self) -> None:
         """Copy the volumes into the pool of their home, or out of it."""
         move = self._operation

@@ -53,6 +53,8 @@ class Ask(Record, frozen=True, kw_only=True):
     folder: str = ""
     #: what it wants of the folder
     wants: Want = Want.FILES
+    #: whether it asks for `Answer.unmarked` instead; a sender before 0.7 ignores that
+    lists_unmarked: bool = False
 
 
 class Answer(Record, frozen=True, kw_only=True):
@@ -64,6 +66,8 @@ class Answer(Record, frozen=True, kw_only=True):
     at: Timestamp = 0
     kind: FolderKind = FolderKind.MISSING
     fingerprint: str = ""
+    #: see `LocalVolumes.list_unmarked`
+    unmarked: tuple[str, ...] = ()
 
 
 class Transfers:
@@ -124,6 +128,8 @@ class Transfers:
 
     async def _prepare_answer(self, move: Operation, request: Ask) -> tuple[Answer, str]:
         """Return the first frame, and the path of the volume to send, if any."""
+        if request.lists_unmarked:
+            return Answer(unmarked=await self._local.list_unmarked(move)), ""
         if move.is_for_drain and not request.volume:
             await self._local.create_unused(move)
         volumes = await self._local.own(
@@ -206,6 +212,12 @@ class Transfers:
         self._files.check_programs()
         async with self._send_request(move, address, Ask(run=move.run)) as (_, answer):
             return answer.size_bytes
+
+    async def list_unmarked(self, move: Operation, address: str) -> tuple[str, ...]:
+        """Ask the slot's home for `LocalVolumes.list_unmarked`.  Raises SwarmError."""
+        request = Ask(run=move.run, lists_unmarked=True)
+        async with self._send_request(move, address, request) as (_, answer):
+            return answer.unmarked
 
     async def receive(
         self, move: Operation, address: str, ask: Ask, path: str, progress: Progress

@@ -94,6 +94,10 @@ class HostVolumeFiles:
         """See `VolumeFiles`.  The engine removes the file with the volume."""
         await asyncio.to_thread(Path(path).with_name(_MARK).touch)
 
+    async def unmark(self, path: str) -> None:
+        """See `VolumeFiles`."""
+        await asyncio.to_thread(Path(path).with_name(_MARK).unlink, missing_ok=True)
+
     async def can_stamp(self, mountpoint: str) -> bool:
         """See `VolumeFiles`."""
         return await asyncio.to_thread(Path(mountpoint).parent.is_dir)

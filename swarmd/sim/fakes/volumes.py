@@ -152,6 +152,10 @@ class SimVolumeFiles(Programs):
         """See `VolumeFiles`."""
         self._state.marked.add(path)
 
+    async def unmark(self, path: str) -> None:
+        """See `VolumeFiles`."""
+        self._state.marked.discard(path)
+
     async def can_stamp(self, mountpoint: str) -> bool:
         """See `VolumeFiles`."""
         del mountpoint

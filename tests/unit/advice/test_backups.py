@@ -302,3 +302,18 @@ def test_the_plan_names_the_services_that_a_backup_stops(site: Site) -> None:
     run(site, UP)
     assert line in run(site, "swarmd up --pull never --dry-run web")
     assert "each backup" not in run(site, "swarmd up --pull never --dry-run other")
+
+
+def test_a_move_neither_lifts_the_refusal_of_a_backup_nor_causes_one(site: Site) -> None:
+    run(site, "swarmd volume backup blog_db")
+    run(site, "swarmd volume move blog_db h3")
+    run(site, "swarmd volume backup blog_db")
+
+    run(site, "swarmd down --volumes")
+    run(site, UP)
+    for _ in ("there", "and back"):
+        assert "created anew" in run(site, "swarmd volume backup blog_db", 1)
+        run(site, "swarmd volume move blog_db")
+    assert "created anew" in run(site, "swarmd volume backup blog_db", 1)
+    run(site, "swarmd volume backup --allow-empty blog_db")
+    run(site, "swarmd volume backup blog_db")
