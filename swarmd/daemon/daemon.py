@@ -463,14 +463,14 @@ class Daemon:
         """See `Keeping`."""
         return await export(self._local_manager(), self._ports.clock)
 
-    async def restore(self, state: State, request: InitRequest) -> NodeID:
+    async def restore(self, state: State, request: InitRequest, *, force: bool = False) -> NodeID:
         """See `Keeping`."""
         await self._ports.load_manager_code()
         from swarmd.daemon.lifecycle import init, restore  # noqa: PLC0415 - manager code
 
         async with self._runner.changing:
             addresses = await self._prepare(request)
-            node_id = await restore.begin(state, addresses, self._runner)
+            node_id = await restore.begin(state, addresses, self._runner, force=force)
         await init.await_session(self._runner)
         return node_id
 

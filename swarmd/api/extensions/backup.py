@@ -43,8 +43,11 @@ class Keeping(Protocol):
         """Export this manager's state.  Raises NotManagerError, or NoLeaderError if it is empty."""
         ...
 
-    async def restore(self, state: State, request: InitRequest) -> NodeID:
-        """Restore the swarm from `state`, and return once this node is its leader."""
+    async def restore(self, state: State, request: InitRequest, *, force: bool = False) -> NodeID:
+        """Restore the swarm from `state`, and return once this node is its leader.
+
+        Without `force`, that is refused while a manager of that swarm answers.
+        """
         ...
 
     @property
@@ -83,4 +86,5 @@ class Backups:
             state = unpack(request.body, State)
         except WireError as error:
             raise BadRequestError(f"this is not a valid swarm state: {error}") from error
-        return respond.json(await self._keeping.restore(state, init_request))
+        force = request.flag("force")
+        return respond.json(await self._keeping.restore(state, init_request, force=force))

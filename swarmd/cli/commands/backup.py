@@ -6,6 +6,7 @@ Both commands hold all of the swarm's keys unencrypted in memory.
 import errno
 import os
 import sys
+from collections.abc import Mapping
 from pathlib import Path
 from tempfile import NamedTemporaryFile
 from typing import TYPE_CHECKING, Any
@@ -83,6 +84,7 @@ def backup(session: Session, args: list[str], *, output: str, passphrase_file: s
 @click.option("--listen-addr", default="", help=f"Listen address ({_ADDRESS_HELP})")
 @click.option("--advertise-addr", default="", help=f"Advertised address ({_ADDRESS_HELP})")
 @click.option("--data-path-addr", default="", help="Address or interface for data path traffic")
+@switch("--force", text="Take the nodes over although a manager of the swarm still answers")
 @switch("--new-ca", text="Rotate to a new root certificate and key")
 def restore(session: Session, args: list[str], /, **flags: Any) -> None:
     """Restore a swarm from a backup, with this host as its only manager.
@@ -90,6 +92,9 @@ def restore(session: Session, args: list[str], /, **flags: Any) -> None:
     Use any host that is not in a swarm, at any address.  Nodes that still run reconnect and keep
     their containers.  Former managers rejoin as workers.  The swarm uses the backup's root
     certificate.  With --new-ca, nodes move to a new one as they reconnect.
+
+    The command refuses while a manager of the swarm answers.  To test a backup, use a host that
+    cannot reach the swarm.
 
     With --from and --nodes it also restores the data of each slot whose node does not return.
     Built images and the project's folders come from that repository when a task needs them.
@@ -114,12 +119,7 @@ def restore(session: Session, args: list[str], /, **flags: Any) -> None:
     else:
         data = read_backup(Path(args[0]), flags["passphrase_file"])
         problems = []
-    query = {
-        name.replace("_", "-"): text
-        for name, text in flags.items()
-        if name.endswith("_addr") and text
-    }
-    session.client.call("POST", "/swarmd/restore", query, body=data).read()
+    session.client.call("POST", "/swarmd/restore", _build_query(flags), body=data).read()
     click.echo(
         f"The swarm is back as of {_format_backup_time(unpack(data, State))}. This node is its only "
         "manager.\n\nNodes that were removed since then are members again, and join tokens that "
@@ -145,6 +145,17 @@ def restore(session: Session, args: list[str], /, **flags: Any) -> None:
         )
     if problems:
         raise SeveralError(problems)
+
+
+def _build_query(flags: Mapping[str, Any]) -> dict[str, str]:
+    query = {
+        name.replace("_", "-"): text
+        for name, text in flags.items()
+        if name.endswith("_addr") and text
+    }
+    if flags["force"]:
+        query["force"] = "1"
+    return query
 
 
 def _rotate_root(client: Client, restore_command: str) -> None:

@@ -10,6 +10,7 @@ import asyncio
 import msgspec
 
 from swarmd.ca.issue import facts_of_node
+from swarmd.daemon.lifecycle._living_managers import check_swarm_is_lost
 from swarmd.daemon.lifecycle.recover import has_begun
 from swarmd.daemon.node_runner import READY_S, NodeRunner
 from swarmd.errors import BadRequestError, SwarmError, UnavailableError, WireError
@@ -34,11 +35,11 @@ from swarmd.wire.backup_state import State
 from swarmd.wire.container import CLUSTER_LABEL
 
 
-async def begin(state: State, addresses: Addresses, runner: NodeRunner) -> NodeID:
+async def begin(state: State, addresses: Addresses, runner: NodeRunner, *, force: bool) -> NodeID:
     """Restore the backup, and return once this node is the leader and only manager.
 
-    Raises BadRequestError for a state that this version cannot read, and UnavailableError, with no
-    node and no files left.
+    Raises BadRequestError for a state that this version cannot read, and, without `force`, while
+    a manager of the swarm answers.  Raises UnavailableError with no node and no files left.
     """
     try:
         view = restore(state.slices)
@@ -51,6 +52,8 @@ async def begin(state: State, addresses: Addresses, runner: NodeRunner) -> NodeI
     # A host without a clock battery may not know the time yet, so never go back before the backup.
     now = max(runner.ports.clock.wall(), view.time)
     identity = await _build_identity(node_id, view.cluster, addresses, runner.ports, now)
+    if not force:
+        await check_swarm_is_lost(view, identity, runner.ports.network)
     with runner.on_trial():
         try:
             runner.begin(await _save_with_state(identity, state, runner))

@@ -200,7 +200,8 @@ class FakeCluster:
     async def backup(self) -> State:
         return State(release="1", index=Version(1), as_of=0, is_current=True, slices=())
 
-    async def restore(self, state: State, request: InitRequest) -> NodeID:
+    async def restore(self, state: State, request: InitRequest, *, force: bool = False) -> NodeID:
+        assert not force
         self.requests.append((state, request))
         return NodeID("n1")
 

@@ -69,7 +69,7 @@ def test_the_managers_of_before_come_as_workers(swarm: Swarm) -> None:
         others = (swarm.second, swarm.third)
         await asyncio.sleep(5)
         assert any(m.daemon is not None and m.daemon.is_leader() for m in others)
-        await bring_back(swarm.first, state)
+        await bring_back(swarm.first, state, force=True)
         for machine in others:
             await back_as_worker(swarm, machine)
         assert managers(swarm) == [swarm.first.host.address]
@@ -134,7 +134,7 @@ def test_managers_that_are_younger_than_the_backup_do_not_lead_on() -> None:
         )
         lose_disk(swarm, first)
         assert await swarm.world.until(lambda: leads(second) or leads(third), WITHIN_S)
-        await bring_back(new, state)
+        await bring_back(new, state, force=True)
         swarm.first = new
         await back_as_worker(swarm, worker)
         assert await swarm.world.until(lambda: not (leads(second) or leads(third)), WITHIN_S)
@@ -294,7 +294,7 @@ def test_a_manager_that_restarted_without_a_majority_backs_up_all_acknowledged_w
         assert state.as_of >= before.as_of
         assert first.manager is not None
         assert not first.manager.store.view().secrets(), "its own store waits for a commit"
-        await bring_back(swarm.third, state)
+        await bring_back(swarm.third, state, force=True)
         assert restore((await taken(swarm.third)).slices).secrets()[SECRET.id].key == KEY
 
     swarm.loop.run_until_complete(story())
@@ -331,7 +331,7 @@ def test_a_rotation_right_after_a_restore_ends_once_the_lost_manager_is_removed(
         state = await taken(first)
         gone = first.node_id
         lose_disk(swarm, first)
-        await bring_back(third, state)
+        await bring_back(third, state, force=True)
         swarm.first = third
         assert third.daemon is not None
         await rotate(third.daemon)
@@ -341,5 +341,43 @@ def test_a_rotation_right_after_a_restore_ends_once_the_lost_manager_is_removed(
         await asyncio.sleep(20)
         assert not (await inspected(third.daemon))["RootRotationInProgress"]
         assert swarm.node(second).status.state is NodeState.READY
+
+    swarm.loop.run_until_complete(story())
+
+
+def test_a_trial_takes_no_living_swarm_over_unless_it_is_forced(swarm: Swarm) -> None:
+    async def story() -> None:
+        first, second, third = swarm.world.machines
+        await swarm.join(second, Role.WORKER)
+        state = await taken(first)
+        with pytest.raises(BadRequestError, match=f"still has a manager at {first.host.address}"):
+            await bring_back(third, state)
+        await asyncio.sleep(10)
+        assert third.daemon.node is None
+        assert leads(first)
+        assert known_managers(second) == [f"{first.host.address}:2377"]
+
+        await bring_back(third, state, force=True)
+        assert await swarm.world.until(
+            lambda: known_managers(second) == [f"{third.host.address}:2377"], WITHIN_S
+        )
+
+    swarm.loop.run_until_complete(story())
+
+
+def test_a_worker_names_the_living_manager_that_the_backup_lacks(swarm: Swarm) -> None:
+    async def story() -> None:
+        first, second, third = swarm.world.machines
+        await swarm.join(second, Role.WORKER)
+        state = await taken(first)
+        lose_disk(swarm, first)
+        await bring_back(third, state)
+        successor = [f"{third.host.address}:2377"]
+        assert await swarm.world.until(lambda: known_managers(second) == successor, WITHIN_S)
+
+        await empty(swarm, first)
+        with pytest.raises(BadRequestError, match=f"still has a manager at {successor[0]}"):
+            await bring_back(first, state)
+        assert known_managers(second) == successor
 
     swarm.loop.run_until_complete(story())

@@ -27,6 +27,6 @@ async def empty(swarm: Swarm, machine: Machine) -> None:
     assert await swarm.world.until(lambda: machine.is_up, WITHIN_S)
 
 
-async def bring_back(machine: Machine, state: State) -> None:
+async def bring_back(machine: Machine, state: State, *, force: bool = False) -> None:
     assert machine.daemon is not None
-    await machine.daemon.restore(state, INIT)
+    await machine.daemon.restore(state, INIT, force=force)
