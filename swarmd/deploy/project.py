@@ -86,6 +86,8 @@ class Project:
     read: dict[str, str] = field(default_factory=dict, repr=False, compare=False)
     #: The warnings that `find` gave about the `.env`, which may also be a service's `env_file`.
     warnings: Collection[str] = field(default=(), compare=False)
+    #: Whether nobody has chosen the project's name, so that renaming the folder changes it.
+    is_named_after_folder: bool = field(default=False, compare=False)
 
     @property
     def pin(self) -> Pin | None:
@@ -287,7 +289,10 @@ def find(
         variables = _load_variables(asked, folder, variables, warn, root)
     texts = {file: text(confine(root, file)) for file in files}
     given_name = _validate_name(asked.name or variables.get(NAME_VARIABLE, ""))
-    name = given_name or _default_name(texts, variables, folder)
+    chosen_name = given_name or _read_name(texts, variables)
+    name = chosen_name or normalize_name(folder.name)
+    if not name:
+        raise InvalidArgumentError(f"{folder} gives the project no name: add --project-name")
     return Project(
         name=name,
         folder=folder,
@@ -295,6 +300,7 @@ def find(
         variables={**variables, NAME_VARIABLE: name},
         root=root,
         warnings=warnings,
+        is_named_after_folder=not chosen_name,
     )
 
 
@@ -368,18 +374,15 @@ def _validate_name(name: str) -> str:
     return name
 
 
-def _default_name(texts: Mapping[str, str], variables: Mapping[str, str], folder: Path) -> str:
-    """Return the last top-level `name` in the files, or else the folder's name."""
+def _read_name(texts: Mapping[str, str], variables: Mapping[str, str]) -> str:
+    """Return the last top-level `name` in the files, or "" if they have none."""
     names = [
         str(interpolate(document.values["name"], Place(document, ("name",)), variables))
         for file, content in texts.items()
         for document in parse(file, content, is_compose=True)
         if document.values.get("name")
     ]
-    last_name = names[-1] if names else ""
-    if name := normalize_name(last_name) or normalize_name(folder.name):
-        return name
-    raise InvalidArgumentError(f"{folder} gives the project no name: add --project-name")
+    return normalize_name(names[-1]) if names else ""
 
 
 def local_files(

@@ -44,7 +44,7 @@ IO = {
     "apps": "catalogue export install",
     "cli.bundle": "archive gist",
     "cli.commands": (
-        "background backup completion console_run docker_cli doctor front importing pipe project rebuild "
+        "_renamed background backup completion console_run docker_cli doctor front importing pipe project rebuild "
         "status token up_git user user_context app app_catalogue"
     ),
     "cli.commands.daily": "attach config execute forward overrides run target terminal",

@@ -27,6 +27,7 @@ explain history whatif stats     diagnosis: placement, past events, failures and
 rebalance doctor importing       the commands of these names
 backup recover                   backup and restore, and recovery from a lost majority
 docker_cli                       commands that the docker CLI carries out on swarmd's socket
+_renamed                         refuses a project whose renamed folder would leave its data behind
 _old_api                         lets the docker CLI talk to a swarm with an old engine
 front front_units                make the docker CLI see the swarm without -H
 console console_run              the web console

@@ -16,6 +16,7 @@ import click
 
 from swarmd import compose
 from swarmd.cli.command import Parsed, Session, SeveralError, command, repeated, switch
+from swarmd.cli.commands._renamed import check_not_renamed
 from swarmd.cli.commands._replacing import can_ask, confirm, confirm_replacement, replace_flag
 from swarmd.cli.commands.stack.messages import PRINTED
 from swarmd.cli.commands.stack.ttl import TtlPlan, ttl_flag
@@ -239,7 +240,7 @@ def _show_plan(
     plan = None
     title = f"Project {project.name}"
     try:
-        plan = plan_project(client, project, request, warnings.append)
+        plan = check_not_renamed(client, plan_project(client, project, request, warnings.append))
         is_for_run = flags.get("is_for_run", False)
         if is_for_run:
             plan.check_payloads_unchanged()

@@ -19,6 +19,7 @@ from swarmd.lib.advice import Advice, NextStep
 from swarmd.model.settings import is_sticky
 from swarmd.model.storage.places import Assumption
 from swarmd.model.storage.stamps import Condition
+from swarmd.model.storage.volume_list import Volume
 from swarmd.model.storage.volumes import expand_slot, volumes
 
 
@@ -158,26 +159,37 @@ def describe_empty_volumes(
                     listed.add(missing[0])
 
 
-def describe_former_name(specs: StackSpecs, swarm: Swarm) -> Iterator[str]:
-    """Yield a line if a new project has the same volumes as another project that is down.
+def find_namesakes(specs: StackSpecs, swarm: Swarm) -> dict[str, list[Volume]]:
+    """Return the other stacks that have a counterpart of each volume of a new project, with those.
 
-    A project is named after its folder, so a renamed folder starts empty, as it does under Compose.
+    A project is named after its folder, so after a rename it is new, and its volumes are too.
     """
     if swarm.services:
-        return
+        return {}
     prefix = f"{specs.stack}_"
     mounted = (volume for spec in specs.services.values() for volume in volumes(spec))
     names = {volume.name for volume in mounted if volume.keeps_data and volume.is_local}
     volume_keys = {name.removeprefix(prefix) for name in names if name.startswith(prefix)}
-    if not volume_keys or any(swarm.copies(prefix + key) for key in volume_keys):
-        return
-    orphans_by_stack: dict[str, set[str]] = {}
-    for copy in swarm.volumes()["Volumes"]:
-        if copy["State"] == "orphan" and (stack := copy.get("Stack")):
-            orphans_by_stack.setdefault(stack, set()).add(copy["Name"].removeprefix(f"{stack}_"))
-    for stack in sorted(
-        stack for stack, orphans in orphans_by_stack.items() if volume_keys <= orphans
-    ):
+    if any(swarm.copies(prefix + key) for key in volume_keys):
+        return {}
+    counterparts: dict[str, list[Volume]] = {}
+    for copy in sorted(swarm.volumes()["Volumes"], key=lambda copy: copy["Name"]):
+        stack = copy.get("Stack")
+        key = copy["Name"].removeprefix(f"{stack}_")
+        if stack and key in volume_keys and copy["State"] != "old copy":
+            counterparts.setdefault(stack, []).append(copy)
+    return {
+        stack: copies
+        for stack, copies in counterparts.items()
+        if len({copy["Name"] for copy in copies}) == len(volume_keys)
+    }
+
+
+def describe_former_name(specs: StackSpecs, swarm: Swarm) -> Iterator[str]:
+    """Yield a line if a new project has the same volumes as another project that is down."""
+    for stack, copies in find_namesakes(specs, swarm).items():
+        if any(copy["State"] != "orphan" for copy in copies):
+            continue
         removal = NextStep(
             f"return to it, if {specs.stack} is that project in a renamed folder",
             ("swarmd", "down", "-p", specs.stack),
@@ -187,7 +199,7 @@ def describe_former_name(specs: StackSpecs, swarm: Swarm) -> Iterator[str]:
                 NextStep("deploy it again", ("swarmd", "up")),
             ),
         )
-        yield str(Advice(f"{stack}_{min(volume_keys)} still has the data of {stack}", [removal]))
+        yield str(Advice(f"{copies[0]['Name']} still has the data of {stack}", [removal]))
 
 
 def _find_removed(swarm: Swarm, name: str) -> set[str]:

@@ -1,6 +1,7 @@
 """The ways out that `swarmd up` and `swarmd down` name keep a project's data."""
 
 import re
+from pathlib import Path
 
 import pytest
 
@@ -58,7 +59,12 @@ def test_a_project_in_a_renamed_folder_is_led_back_to_its_data(
     folder = folder.rename(site.folder / "corner")
     monkeypatch.chdir(folder)
 
-    shown = site.user.ok(first, UP)
+    for command in (UP, f"{UP} --dry-run", "swarmd run -d --pull never store true"):
+        refusal = site.user.refused(first, command)
+        assert "may be the project shop in a renamed folder" in refusal
+    assert not any("corner_orders" in host.engine.volumes for host in site.world.machines)
+    shown = site.user.ok(first, f"{find_commands(refusal)[-1]} --pull never")
+    site.user.ok(first, UP)
     (line,) = (line for line in shown.splitlines() if "renamed folder" in line)
     assert "shop_orders still has the data of shop" in line
     assert "Those of shop are used again" in site.user.run(first, "swarmd volume ls --no-size").err
@@ -70,6 +76,26 @@ def test_a_project_in_a_renamed_folder_is_led_back_to_its_data(
     view = first.daemon.view()
     tasks = view.tasks_of(view.service_named("shop_store").id).values()
     assert [task.node_id for task in tasks if task.is_wanted] == [second.node_id]
+
+
+def test_a_running_project_is_recognised_in_its_renamed_folder_but_not_in_a_copy(
+    site: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    first = site.swarm.first
+    text = "services: {store: {image: busybox, volumes: ['orders:/d']}}\nvolumes: {orders: {}}\n"
+    for name in ("shop", "copy"):
+        (site.folder / name).mkdir()
+        (site.folder / name / "compose.yaml").write_text(text)
+        monkeypatch.chdir(site.folder / name)
+        site.user.ok(first, UP)
+    monkeypatch.chdir((site.folder / "shop").rename(site.folder / "corner"))
+
+    refusal = site.user.refused(first, UP)
+    Path("compose.yaml").write_text(re.search("`(name: .*?)`", refusal)[1] + "\n" + text)
+    site.user.ok(first, UP)
+    view = first.daemon.view()
+    assert view.service_named("shop_store")
+    assert not view.service_named("corner_store")
 
 
 def test_two_volumes_are_brought_together(site: Site) -> None:

@@ -17,6 +17,7 @@ import click
 
 from swarmd import compose
 from swarmd.cli.command import Session, command, repeated, switch
+from swarmd.cli.commands._renamed import check_not_renamed
 from swarmd.cli.commands.daily import terminal
 from swarmd.cli.commands.daily.attach import OneOff
 from swarmd.cli.commands.daily.deployed import derive_from_deployed, fetch_running_image
@@ -254,7 +255,7 @@ def _create(target: Target, name: str, args: Sequence[str], flags: Mapping[str, 
         remove_orphans=flags["remove_orphans"],
         is_one_off=True,
     )
-    plan = plan_project(target.client, project, request, warn)
+    plan = check_not_renamed(target.client, plan_project(target.client, project, request, warn))
     for warning in plan.list_warnings():
         warn(warning)
     is_new = plan.needs_build or bool(plan.options.lookups)
