@@ -91,6 +91,8 @@ class NodeVolume(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     stack: str = ""
     #: for an old copy: when it was set aside or its slot left, or None if that is not known
     old_since: str | None = None
+    #: for an old copy: whether other data has replaced it, so that only it may have some writes
+    has_own_writes: bool = False
 
 
 class _Reference(NamedTuple):
@@ -149,8 +151,25 @@ def node_volumes(
                 option_names=tuple(sorted(volume.options)),
                 stack=_find_owner(view, node, volume),
                 old_since=_find_old_since(view, node, volume.name) if is_old else None,
+                has_own_writes=is_old and _has_own_writes(view, node, volume.name),
                 tasks=dict(_find_last_tasks(view, volume)),
             )
+
+
+def _has_own_writes(view: View, node: Node, name: str) -> bool:
+    """Return whether an old copy may have writes that the current copy lacks.
+
+    A move takes all writes along.  But a volume that was set aside has no record, so only the
+    slot's last move can tell that it came from one.
+    """
+    if not KEPT_SUFFIX.search(name):
+        record = find_record_on(view, name, node.id)
+        copy = record.find_copy(node.id) if record else None
+        return copy is not None and copy.has_own_writes
+    return not any(
+        operation.is_in_place and operation.node_id == node.id and name in operation.kept
+        for operation in view.operations().values()
+    )
 
 
 def _find_old_since(view: View, node: Node, name: str) -> str | None:

@@ -54,7 +54,7 @@ IO = {
     "cli.commands.swarm": "flags",
     "cli.commands.swarm_mode": "_addressing _engines _site hand_back take_over",
     "cli.commands.swarms": "remote",
-    "cli.commands.volume": "_backup_keys copy pool protect",
+    "cli.commands.volume": "_backup_keys copy pool protect remove",
     "cli.plan": "backup_client run",
     "client": "background duplex files http https managers named_swarms operations planned polling progress remembered ssh",
     "console": "access apps assets client feed main planner projects server stacks terminal volumes",

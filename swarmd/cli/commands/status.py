@@ -111,7 +111,7 @@ def _describe_old_copies(volumes: Sequence[Json], node: str, *, is_whole: bool) 
         yield f"{'':10}and {len(copies) - _MAX_OLD_COPIES} more"
     removal = NextStep(
         "remove them",
-        ("swarmd", "volume", "rm", "--old-copies", "--node", node),
+        ("swarmd", "volume", "rm", "--old-copies", "--all-projects", "--node", node),
         "no slot can return to them",
         needs_administrator=True,
     )

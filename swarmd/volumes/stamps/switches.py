@@ -128,7 +128,10 @@ def record_switch(view: View, operation: Operation, now: Timestamp) -> Iterator[
         yield from _forget_set_aside(view, record, node.id)
         stamp = stamps.get(name) if can_stamp(view, node) else None
         switched = volume_record.fill(record, node.id, next_generation(view, record, now), stamp)
-        if find_mirror_conflict(view, label):  # a task may have written to the reverted disk
+        # A fail-over keeps its own record of lost writes.  Otherwise a restore or an import gives up
+        # what the former home has, and so does a move from a disk that was reverted.
+        is_replacing = operation.action is not Action.MOVE and not operation.is_failover
+        if is_replacing or find_mirror_conflict(view, label):
             switched = volume_record.note_own_writes(switched, operation.source)
         yield from store_record(view, volume_record.add_home(switched, label, stack))
 

@@ -276,7 +276,7 @@ def test_a_token_imports_a_folder_before_the_first_up_and_exports_it(
     kept = laptop("swarmd volume import --replace db ./pg").split()[-1].removesuffix(".")
     assert within(swarm, task.place, show, volume) == before
     assert within(swarm, task.place, "cat link", kept) == "newer\n"
-    said(swarm, "volume", "rm", kept)
+    said(swarm, "volume", "rm", "--force", kept)
     assert kept not in volumes(swarm, task.place)
 
     laptop("swarmd down; swarmd volume export db down.tar")

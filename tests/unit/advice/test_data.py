@@ -186,7 +186,9 @@ def test_no_current_or_last_copy_is_removed_unasked(site: Site) -> None:
     site.start(second)
     site.check(first, managers=1)
     site.user.ok(first, "swarmd volume ls")  # ends the connection from before the power cut
-    site.user.ok(first, "swarmd volume rm --old-copies")
+    assert "add --force" in site.user.refused(first, "swarmd volume rm --old-copies")
+    assert not third.engine.volumes, "a move has left that copy"
+    site.user.ok(first, "swarmd volume rm --old-copies --force")
     assert (list(second.engine.volumes), list(third.engine.volumes)) == (["data"], [])
 
     site.user.ok(first, "swarmd service rm db")

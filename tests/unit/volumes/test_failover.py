@@ -68,7 +68,7 @@ def test_each_host_dies_in_turn_and_keeps_the_writes_that_the_slot_lacks(
     assert {path.name for path in Path().glob("*.tar")} == {"data-1-h2.tar", "data-1-h3.tar"}
     assert story.read_problems() == ""
     assert story.scene.hosts() == [story.home]
-    assert story.run("swarmd volume rm --old-copies").count("Removed") == 2
+    assert story.run("swarmd volume rm --old-copies --force").count("Removed") == 2
 
 
 def test_a_short_partition_discards_nothing_and_a_long_one_has_one_writer(story: Story) -> None:

@@ -113,7 +113,7 @@ def test_existing_data_enters_the_pool_by_one_stop_and_leaves_it_again(
     assert "db.1 runs on its new volumes now" in story.run("swarmd volume move db.1 h2")
     assert not story.home.engine.locate("data-1").startswith(POOL_PATH)
     assert "row" in story.scene.writes(story.home)
-    story.run("swarmd volume rm --old-copies")
+    story.run("swarmd volume rm --old-copies --force")
     story.user.wait(10)
     for machine in (story.home, story.other):
         assert not story.list_pool(machine, "live") | story.list_pool(machine, "snapshots")

@@ -1,19 +1,26 @@
 """`swarmd volume rm`: deletes unused volumes on any node.
 
-An *old copy* is a volume that a move or restore has left behind, and can be deleted while a current
-copy exists.  An *orphan* is a volume that no service mounts.  It may be the only copy of its data,
-so deleting it needs `--force`.
+An *old copy* is a volume that a move, restore or import has left behind.  That of a move can be
+deleted while a current copy exists.  The others may have writes that exist nowhere else, so the
+command asks first.  An *orphan* is a volume that no service mounts.  It may be the only copy of its
+data, so deleting it needs `--force`.
 """
 
-from collections.abc import Sequence
+import os
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from typing import Any
 
 import click
 
 from swarmd.cli.command import Session, SeveralError, command, switch
-from swarmd.client.http import Client, Json, path
+from swarmd.cli.commands._replacing import can_ask, confirm
+from swarmd.cli.flags.project import project_flags
+from swarmd.client.http import Client, Json, filters, path
+from swarmd.deploy.project import Asked, NoProjectError, find
 from swarmd.deploy.up import relabel
 from swarmd.errors import InvalidArgumentError, NotFoundError, PreconditionError, SwarmError
 from swarmd.lib.printable import one_line
+from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.storage.data_labels import old_copy_label
 from swarmd.model.storage.operation import KEPT_SUFFIX
 from swarmd.model.storage.writers import advise_on_holders
@@ -24,18 +31,26 @@ _IDLE = "idle"
 
 
 @command("rm", "[VOLUME...]", count=(0, None))
+@project_flags(with_profile=False)
 @click.option("--node", default="", help="Remove only this node's copies")
-@switch("--old-copies", text="Remove all old copies, instead of naming volumes")
+@switch("--old-copies", text="Remove the project's old copies, instead of naming volumes")
+@switch(
+    "--all-projects", text="With --old-copies: those of all projects, even in a project's folder"
+)
 @switch("--force", text="Also remove an unused volume whose data may exist nowhere else")
 @switch("--dry-run", text="Show what would be removed")
-def rm(session: Session, names: list[str], /, *, node: str, **flags: bool) -> None:
+def rm(session: Session, names: list[str], /, *, node: str, **flags: Any) -> None:
     """Delete the old copies of volumes, on any node.
+
+    In a project's folder, --old-copies takes only that project's, and elsewhere all.  The command
+    asks before it deletes what a restore or an import has set aside.
 
     An orphan, such as the data of a project after `swarmd down`, needs --force.  So does an old copy
     while no node lists the current one.  A volume that a service or a container has is never removed.
     """
     if flags["old_copies"] == bool(names):
         raise InvalidArgumentError("name volumes from `swarmd volume ls`, or give --old-copies")
+    project = _find_project(session, flags)
     client = session.client
     # Only a leader answers these requests.  A manager that is cut off might mistake the current
     # copy for an old one.
@@ -48,30 +63,122 @@ def rm(session: Session, names: list[str], /, *, node: str, **flags: bool) -> No
         for missing in listing["Missing"]
         if missing["NodeID"] in node_ids
     ]
-    old_copy_names = sorted({volume["Name"] for volume in volumes if volume["State"] == _OLD_COPY})
-    # The last error becomes the cause of the final `SeveralError`.  If the final message ends with
-    # this error's text, this error's suggested steps are printed too.
-    last_error = None
-    for name in dict.fromkeys(names or old_copy_names):
-        try:
-            copies = _select_copies(name, volumes)
-        except SwarmError as error:
-            problems.append(str(error))
-            continue
-        for copy in copies:
+    if flags["old_copies"]:
+        copies = _select_old_copies(client, project, volumes, listing["Volumes"])
+    else:
+        copies = []
+        for name in dict.fromkeys(names):
             try:
-                if not flags["force"]:
-                    _check_superseded(copy, listing["Volumes"])
-                _check_detached(copy)
-                if not flags["dry_run"]:
-                    _remove(client, copy)
-                verb = "Would remove" if flags["dry_run"] else "Removed"
-                click.echo(one_line(f"{verb} {_describe(copy)} ({copy['State']})."))
+                copies += _select_copies(name, volumes)
             except SwarmError as error:
                 problems.append(str(error))
-                last_error = error
-    if problems:
-        raise SeveralError([one_line(problem) for problem in problems]) from last_error
+    errors = list(_remove_all(client, copies, listing["Volumes"], flags))
+    # The last error becomes the cause of the `SeveralError`.  If its message ends with that error's
+    # text, that error's suggested steps are printed too.
+    if problems := [*problems, *map(str, errors)]:
+        cause = errors[-1] if errors else None
+        raise SeveralError([one_line(problem) for problem in problems]) from cause
+
+
+def _find_project(session: Session, flags: Mapping[str, Any]) -> str:
+    """Return the project to which --old-copies is limited, or "" if there is no such limit."""
+    asked = Asked.from_flags(flags)
+    names_project = asked != Asked()
+    if names_project and flags["all_projects"]:
+        raise InvalidArgumentError("name one project, or give --all-projects, but not both")
+    if (names_project or flags["all_projects"]) and not flags["old_copies"]:
+        raise InvalidArgumentError("projects select only --old-copies: name just the volumes")
+    if flags["all_projects"] or not flags["old_copies"]:
+        return ""
+    try:
+        project = find(asked, os.environ, _warn, needs_files=False)
+    except NoProjectError:
+        return ""
+    session.follow_pin(project.pin)
+    return project.name
+
+
+def _select_old_copies(
+    client: Client, project: str, volumes: Sequence[Json], everywhere: Sequence[Json]
+) -> list[Json]:
+    """Return the old copies among `volumes`, of one project or of all, and name those that stay."""
+    copies = [volume for volume in volumes if volume["State"] == _OLD_COPY]
+    copies.sort(key=lambda copy: copy["Name"])
+    if not project:
+        return copies
+    listed = client.list("/services", filters({"label": [f"{NAMESPACE_LABEL}={project}"]}))
+    services = {service["Spec"]["Name"] for service in listed}
+    own = [copy for copy in copies if _is_of_project(copy, everywhere, project, services)]
+    if others := sorted({copy["Name"] for copy in copies if copy not in own}):
+        _warn(f"These are not of {project}, and stay without --all-projects: {', '.join(others)}")
+    return own
+
+
+def _is_of_project(
+    copy: Json, volumes: Sequence[Json], project: str, services: Collection[str]
+) -> bool:
+    """Whether the project owns the copy's data, or is the only user of data that no stack owns.
+
+    A copy that was set aside has no owner of its own.  Names prove nothing: `shop_eu_data` may be of
+    `shop` or of `shop_eu`.
+    """
+    if copy.get("Stack"):
+        return bool(copy["Stack"] == project)
+    original_name = KEPT_SUFFIX.sub("", copy["Name"])
+    originals = [volume for volume in volumes if volume["Name"] == original_name]
+    if owners := {volume["Stack"] for volume in originals if volume.get("Stack")}:
+        return owners == {project}
+    users = {user.partition(".")[0] for volume in originals for user in volume["UsedBy"]}
+    return bool(users) and users.issubset(services)
+
+
+def _remove_all(
+    client: Client, copies: Sequence[Json], volumes: Sequence[Json], flags: Mapping[str, Any]
+) -> Iterator[SwarmError]:
+    """Remove what may be removed, and yield an error for each refusal or failure."""
+    removable = []
+    for copy in copies:
+        try:
+            if not flags["force"]:
+                _check_superseded(copy, volumes)
+            _check_detached(copy)
+            removable.append(copy)
+        except SwarmError as error:
+            yield error
+    unique = [] if flags["force"] else list(filter(_has_own_writes, removable))
+    if unique and not flags["dry_run"]:
+        try:
+            _confirm_loss(unique)
+        except PreconditionError as error:
+            yield error
+            if can_ask():  # The user has said no, and was told that nothing is changed.
+                return
+            removable = [copy for copy in removable if copy not in unique]
+    for copy in removable:
+        try:
+            if not flags["dry_run"]:
+                _remove(client, copy)
+        except SwarmError as error:
+            yield error
+            continue
+        text = f"{'Would remove' if flags['dry_run'] else 'Removed'} {_describe(copy)}"
+        remark = ", after asking" if flags["dry_run"] and copy in unique else ""
+        click.echo(one_line(f"{text} ({copy['State']}){remark}."))
+
+
+def _has_own_writes(copy: Json) -> bool:
+    """Whether the copy may have writes that exist nowhere else.  A manager before 0.7 does not say."""
+    return bool(copy.get("HasOwnWrites", KEPT_SUFFIX.search(copy["Name"])))
+
+
+def _confirm_loss(copies: Sequence[Json]) -> None:
+    """Raise PreconditionError unless the user agrees to delete these copies."""
+    problem = f"{', '.join(map(_describe, copies))} may have writes that exist nowhere else"
+    confirm(one_line(problem), "delete those writes for good", "--force")
+
+
+def _warn(text: str) -> None:
+    click.echo(one_line(text), err=True)
 
 
 def _get_node_name(row: Json) -> str:
