@@ -9,6 +9,7 @@ from collections.abc import Iterator, Sequence
 
 from swarmd.dispatcher.control.database_clients import find_named_database, list_waiters
 from swarmd.dispatcher.control.versions import (
+    bind_version,
     last_good,
     list_failed_releases,
     list_tried_versions,
@@ -143,10 +144,12 @@ def describe_stack_risk(view: View, service: Service, restored: Sequence[StoredS
         )
     if own_restored and (path := find_adopted_path(current, own_restored)):
         return f"{service.name} has its data at {path} in a volume that it did not mount before"
-    for started in list_started_versions(view, service):
-        data_users = [old for old in restored if find_written_data(started.spec, old.spec)]
+    bound = [bind_version(view, old) for old in restored]
+    for version in list_started_versions(view, service):
+        started = bind_version(view, version)
+        data_users = [old for old in bound if find_written_data(started.spec, old.spec)]
         # If the service's own restored version uses the data, only that version counts.
-        data_users = [old for old in data_users if old is own_restored] or data_users
+        data_users = [old for old in data_users if old.service_id == service.id] or data_users
         if data_users and not any(is_same_image(started, old) for old in data_users):
             return describe_migration(started, data_users[0])
     return ""

@@ -30,6 +30,7 @@ from swarmd.model.sameness import is_equivalent, is_same_work
 from swarmd.model.service import AnswerCheck, Service, StoredSpec
 from swarmd.model.settings import CANARY, updates_image, value
 from swarmd.model.spec import FailureAction, ServiceSpec
+from swarmd.model.storage.binding import bind_spec
 from swarmd.model.storage.migration import find_written_data, is_same_image
 from swarmd.model.task import Task, TaskState
 from swarmd.model.validation.validate import canary_obstacle
@@ -82,7 +83,7 @@ def find_data_owner(
     """
     for stored in list_failed_releases(view, service):
         is_skipped = skips_current and is_equivalent(stored.spec, view.spec(service))
-        if _may_have_migrated(stored, good) and not is_skipped:
+        if _may_have_migrated(view, stored, good) and not is_skipped:
             return stored
     return good
 
@@ -197,7 +198,7 @@ def _must_stay(view: View, service: Service, newer: StoredSpec, older: StoredSpe
     if not any(is_same_image(stored, newer) for stored in tried):
         return False
     names_database = not is_asked and bool(find_named_database(view, newer.spec))
-    return names_database or _may_have_migrated(newer, older)
+    return names_database or _may_have_migrated(view, newer, older)
 
 
 def list_tried_versions(view: View, service: Service) -> set[Version]:
@@ -228,9 +229,18 @@ def asks_for_rollbacks(spec: ServiceSpec) -> bool:
     return config is not None and config.failure_action is FailureAction.ROLLBACK
 
 
-def _may_have_migrated(newer: StoredSpec, older: StoredSpec) -> bool:
+def bind_version(view: View, stored: StoredSpec) -> StoredSpec:
+    """Return the version with the image's volumes that its tasks would mount.  It is never stored."""
+    service = view.service(stored.service_id)
+    binding = view.binding_of(service) if service else None
+    return replace(stored, spec=bind_spec(stored.spec, binding)) if binding else stored
+
+
+def _may_have_migrated(view: View, newer: StoredSpec, older: StoredSpec) -> bool:
     """Return whether `newer` may have migrated data of `older`, so that falling back is unsafe."""
-    return _is_guarded_upgrade(newer, older) and bool(find_written_data(newer.spec, older.spec))
+    return _is_guarded_upgrade(newer, older) and bool(
+        find_written_data(bind_version(view, newer).spec, bind_version(view, older).spec)
+    )
 
 
 def _is_guarded_upgrade(newer: StoredSpec, older: StoredSpec) -> bool:

@@ -11,6 +11,7 @@ from swarmd.model.routing.routes import CANARY_VERDICT, ROUTE
 from swarmd.model.service import Figures, UpdateState
 from swarmd.model.settings import CANARY, DEPENDS_ON
 from swarmd.model.spec import ContainerSpec, FailureAction, Mount, ServiceSpec
+from tests.unit.dispatcher.control.helpers.data import ANONYMOUS, start, with_data
 from tests.unit.dispatcher.scene import PAUSE, ROLLBACK, Scene, release
 
 DATA = Mount(type="bind", source="/srv/data", target="/data")
@@ -93,3 +94,14 @@ def test_the_verdict_on_a_canary_follows_the_same_rule(labels, state):
     status = change.record.update_status
     assert (status.state, RISK in status.message) == (state, True)
     assert CANARY_VERDICT in status.message
+
+
+def test_an_images_volume_that_the_service_keeps_counts_as_its_data():
+    cluster = start(with_data(1, ANONYMOUS, image="app:1"))
+    cluster.deploy(with_data(1, ANONYMOUS, image="app:2"))
+    cluster.pass_time(1)
+    cluster.crash()
+    cluster.pass_time(1)
+    view = cluster.tables.view()
+    assert RISK in judge_rollback(view, view.service_named("web"), is_guarded=True).objection
+    assert [view.spec_of(task).image for task in cluster.running()] == ["app:2"]
