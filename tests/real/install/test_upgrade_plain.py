@@ -1,6 +1,7 @@
 """An upgrade leaves what the `docker` command has deployed as it is, and with its data."""
 
 import compileall
+from functools import partial
 
 import pytest
 
@@ -11,6 +12,7 @@ from tests.real.versions import LATEST, SOURCE, unpacked
 
 pytestmark = [pytest.mark.real, pytest.mark.timeout(900)]
 
+BOUND = ("wiki_db", "wiki_notes", "wiki_files")
 READ = "cat /data/rows"
 
 
@@ -23,6 +25,16 @@ def describe(user: PlainSwarm):
     )
 
 
+def has_homes(swarm, service, numbers):
+    """Whether exactly these hosts are homes of the service."""
+    homes = [
+        node["Description"]["Hostname"]
+        for node in swarm.get(1, "/nodes")
+        if any(label.startswith(f"swarmd.home.{service}.") for label in node["Spec"]["Labels"])
+    ]
+    return homes == list(map(swarm.host, numbers))
+
+
 def test_no_task_restarts_and_left_data_keeps_its_question(hosts, tmp_path, engine_bin):
     hosts.reset()
     code = unpacked(LATEST / SOURCE, tmp_path / "release")
@@ -33,6 +45,10 @@ def test_no_task_restarts_and_left_data_keeps_its_question(hosts, tmp_path, engi
         user = use_plain(hosts, tmp_path / "plain", engine_bin)
         before = describe(user)
         upgrade_with_mirrors(hosts, (3, 2, 1))
+        for name in BOUND:
+            (task,) = hosts.running(name)
+            hosts.eventually(f"{name} is bound", partial(has_homes, hosts, name, [task.place]))
+        assert has_homes(hosts, "wiki_peers", [])
         assert describe(user) == before
 
         (question,) = user.list_left_data()
