@@ -213,7 +213,9 @@ class StampKeeper:
         if sighting.stamp or sighting.is_unchecked or copy.condition is not Condition.STAMPED:
             return False
         sticky_task_ids = {
-            local.task.id for local in self._list_tasks() if is_sticky(local.spec.labels)
+            local.task.id
+            for local in self._list_tasks()
+            if is_sticky(local.spec.labels) or local.task.copies
         }
         volumes = await self._engine.list_volumes()
         containers = next((volume.running for volume in volumes if volume.name == name), ())
