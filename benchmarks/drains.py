@@ -7,7 +7,7 @@ ledger there, and overwrites a block in each of the `changed` files.  Each round
 `away` is the longest gap in that ledger, and `drain` is from the command until the first write on
 the other host.  The status is 1 if the new copy lacks a line of the ledger.
 
-Works on two hosts of the lab, and needs twice the data's size on the disk.
+Works on a manager and two workers of the lab, and needs twice the data's size on the disk.
 """
 
 import itertools
@@ -79,9 +79,10 @@ def drain(swarm: RealSwarm, home: int, other: int) -> tuple[float, float, bool]:
 def main() -> int:
     """Run and print."""
     options = arguments(__doc__, mebibytes=2048, files=128, changed=2, rounds=3)
-    with hosts(2) as lab, tempfile.TemporaryDirectory() as folder:
+    with hosts(3) as lab, tempfile.TemporaryDirectory() as folder:
         swarm = RealSwarm(lab, Path(dockerd()).with_name("docker"), Path(folder))
         swarm.form(managers=1)
+        swarm.docker(1, "node", "update", "--availability=pause", swarm.host(1))
         mount = f"--mount=type=volume,source={_VOLUME},target=/data"
         flags = ("--name=db", "--no-resolve-image", BRIEFLY, mount)
         swarm.docker(1, "service", "create", *flags, "busybox", "sh", "-c", _WRITE)
@@ -90,7 +91,7 @@ def main() -> int:
         outages = []
         print(f"{'round':>5}{'drain, s':>10}{'away, s':>10}{'load':>7}")
         for number in range(1, options.rounds + 1):
-            other = 3 - home
+            other = 3 if home == 2 else 2
             drain_s, away_s, is_whole = drain(swarm, home, other)
             print(f"{number:5}{drain_s:10.2f}{away_s:10.2f}{os.getloadavg()[0]:7.1f}", flush=True)
             if not is_whole:
