@@ -499,9 +499,22 @@ def _make_placement_check(
             if (failed_index := first_no(filters, option)) is not None:
                 text = filters[failed_index].tell(option).text
                 return text if member is service else f"{text} ({member.name})"
-        return _describe_old_engine(node, members) or _find_name_conflict(view, service, slot, node)
+        return (
+            _describe_old_engine(node, members)
+            or _describe_left_data(view, slots, node)
+            or _find_name_conflict(view, service, slot, node)
+        )
 
     return find_refusal
+
+
+def _describe_left_data(view: View, slots: Iterable[tuple[Service, int]], node: Node) -> str:
+    """Name the slot whose earlier data a copy to this node would replace, or return ""."""
+    for service, number in slots:
+        record = view.slot_volumes().get(home_label(service.name, number))
+        if record and any(copy.node_id == node.id for copy in record.left):
+            return f"has the data that {record.subject} has left behind: see `swarmd status`"
+    return ""
 
 
 def _describe_old_engine(node: Node, specs: Iterable[ServiceSpec]) -> str:

@@ -19,7 +19,11 @@ from swarmd.api.writes.node import put_spec
 from swarmd.api.writes.transaction import Transaction
 from swarmd.dispatcher.control.homes import evict_slots
 from swarmd.dispatcher.scheduler.constraints import matches
-from swarmd.dispatcher.scheduler.data_steps import advise_choosing, advise_readying
+from swarmd.dispatcher.scheduler.data_steps import (
+    advise_accepting,
+    advise_choosing,
+    advise_readying,
+)
 from swarmd.dispatcher.scheduler.lost_data import advise_recovering
 from swarmd.dispatcher.scheduler.misplaced_data import advise_on_data_wait, advise_on_doubt
 from swarmd.errors import (
@@ -33,6 +37,7 @@ from swarmd.model.ids import NodeID
 from swarmd.model.node import Node
 from swarmd.model.service import Service
 from swarmd.model.settings import home_label
+from swarmd.model.storage.slot_volumes import SlotVolumes
 from swarmd.ports import Timestamp
 from swarmd.ports.engine import Volume
 from swarmd.store.data_location import Contest, whereabouts
@@ -63,14 +68,14 @@ async def choose_copy(volumes: VolumeHandlers | None, call: Call) -> Response:
             return ()
         if not call.rights.is_root:
             raise _refuse_role(view, f"{service.name}.{slot}", node)
-        _check_volumes(view, service, slot, node, inventory)
+        _check_volumes(view, service, slot, node, inventory, left)
         return [*_make_only_home(view, label, node, now), *give_up_left_data(view, reference)]
 
     view = call.view
     service, slot, node = _find_choice(view, reference, node_reference)
     homes = homes_of(view, home_label(service.name, slot))
     answer = {
-        "Slot": f"{service.name}.{slot}",
+        "Slot": left.subject if left else f"{service.name}.{slot}",
         "NodeID": node.id,
         "Hostname": node.hostname,
         "FormerHostname": " and ".join(home.hostname for home in homes if home.id != node.id),
@@ -144,6 +149,7 @@ def _check_volumes(
     slot: int,
     node: Node,
     inventory: Mapping[NodeID, Sequence[Volume]],
+    left: SlotVolumes | None,
 ) -> None:
     """Raise SwarmError unless the node has the slot's volumes, which a prune may have removed.
 
@@ -166,6 +172,8 @@ def _check_volumes(
         choice = advise_choosing(view, subject, node, "go there")
         advised = merge_steps(_list_advised_steps(view, service, slot))
         others = [step for step in advised if step.args != choice.args]
+        if left and not others:
+            others = [advise_accepting(left.subject, "stay where it is")]
         raise PreconditionError(
             f"{name_of(node)} has no volume {missing[0]}, so {subject} would start empty there"
         ).with_steps(*(others or [_LIST_COPIES]))

@@ -241,6 +241,7 @@ class _Chooser:
             if holder.owner
             and holder.owner is not self._service
             and not holder.is_foreign(view, self._spec)
+            and not self._awaits_choice(holder.owner)
             and self._may_join(holder)
             if not self._is_preferred_to(holder, rank)
         ]
@@ -272,6 +273,12 @@ class _Chooser:
         is_same_node = holder.node is self._home
         may_come = Holder("", self._home, None).suits(self._view.spec(holder.owner))
         return is_same_node or (may_come and not self._has_run_at_home(holder.owner))
+
+    def _awaits_choice(self, owner: Service) -> bool:
+        """Whether one of the two may yet return to left data, and must not take the other along."""
+        if _has_left_data(self._view, self._service):
+            return True
+        return _has_left_data(self._view, owner) and any(map(self._has_written, self._tasks))
 
     def _may_join(self, holder: Holder) -> bool:
         """Whether the service can run at the holder's home, and leaves nothing behind for it."""
@@ -382,6 +389,13 @@ def _list_heirs(view: View, holders: Iterable[Holder], home: Node) -> list[str]:
         for holder in holders
         if holder.owner and holder.node is home and is_owner(view, holder.owner.name)
     ]
+
+
+def _has_left_data(view: View, service: Service) -> bool:
+    """Whether version 0.6 has moved a replica without its data, and no user has decided since."""
+    slots = {task.slot for task in view.tasks_of(service.id).values() if task.is_wanted} or {1}
+    records = (view.slot_volumes().get(home_label(service.name, slot)) for slot in slots)
+    return any(record and record.left for record in records)
 
 
 def _writes(view: View, service: Service) -> bool:
