@@ -65,6 +65,7 @@ from swarmd.model.receiver import Severity
 from swarmd.model.service import Service
 from swarmd.model.settings import ONE_SHOT, is_sticky
 from swarmd.model.spec import SECOND, RestartCondition, ServiceSpec
+from swarmd.model.storage.databases import find_database_volumes
 from swarmd.model.storage.operation import Action, Phase
 from swarmd.model.task import NOT_HEALTHY, UNPLACED_STATES, Task, TaskState, ending
 from swarmd.ports import Timestamp
@@ -274,6 +275,7 @@ class Examiner:
                 _advise_on_wait(view, service, first, self._now)
                 or _advise_saving_again(view, service)
                 or corrections
+                or _advise_on_surplus(view, service, first)
             )
             needs_action = needs_action or bool(corrections)
         return replace(
@@ -448,6 +450,24 @@ def _advise_on_wait(view: View, service: Service, task: Task, now: Timestamp) ->
             args = ("swarmd", "service", "scale", f"{service.name}=0")
             return (NextStep(f"leave the files to {server}", args, f"{service.name} stays off"),)
     return ()
+
+
+def _advise_on_surplus(view: View, service: Service, task: Task) -> Sequence[NextStep]:
+    """Return the steps for a replica that needs files of its own, and finds no node for them."""
+    binding = view.binding_of(service)
+    is_further = binding is not None and not binding.binds(task.slot)
+    has_rival = find_database_volumes(view.bound_spec(service)) and any(
+        find_other_server(view, task, node_id) for node_id in view.nodes()
+    )
+    if homes(view, task) or not (is_further or has_rival):
+        return ()
+    tasks = view.tasks_of(service.id).values()
+    placed = {other.slot for other in tasks if other.is_active and other.node_id}
+    args = ("swarmd", "service", "scale", f"{service.name}={len(placed)}")
+    return (
+        NextStep("do without the replicas that wait", args),
+        NextStep("add a host that can run it"),
+    )
 
 
 def _advise_saving_again(view: View, service: Service) -> Sequence[NextStep]:

@@ -65,7 +65,7 @@ def _bind(view: View, service: Service, stored: Binding | None, now: Timestamp) 
     else:
         new = replace(unbound, image_volumes=old.image_volumes) if is_compose(spec) else unbound
         choice = Choice()
-    new = replace(new, scope=choice.scope, owner=choice.owner)
+    new = _add_folder_node(view, replace(new, scope=choice.scope, owner=choice.owner), choice)
     if new == (stored or unbound) and not choice.homes:
         return
     if new != unbound:
@@ -89,7 +89,13 @@ def _inherit(view: View, service: Service, left: Binding | None, unbound: Bindin
         if (kept := tuple(mount for mount in volumes if view.volumes_named(mount.volume)))
     }
     own = existing.pop(_name_image(view.spec(service)), ())
-    return replace(unbound, folders=left.folders, image_volumes=own, left_volumes=existing)
+    return replace(
+        unbound,
+        folders=left.folders,
+        folder_nodes=left.folder_nodes,
+        image_volumes=own,
+        left_volumes=existing,
+    )
 
 
 def _name_image(spec: ServiceSpec) -> str:
@@ -117,6 +123,16 @@ def _add_writes(view: View, service: Service, binding: Binding) -> Binding:
     )
 
 
+def _add_folder_node(view: View, binding: Binding, choice: Choice) -> Binding:
+    """Return the binding with its home among the nodes that have its folders' files."""
+    if not binding.folders or binding.scope not in (Scope.SHARED, Scope.FIRST):
+        return binding
+    label = home_label(binding.owner or binding.id, 1)
+    nodes = choice.homes.values() or homes_of(view, label)
+    node_ids = {*filter(view.node, binding.folder_nodes), *(node.id for node in nodes)}
+    return replace(binding, folder_nodes=tuple(sorted(node_ids)))
+
+
 def _list_last_runs(view: View, service: Service) -> list[Task]:
     """Return the task that has run last in each slot, unless its writes are not the service's data.
 
@@ -142,7 +158,11 @@ def _take_folders(view: View, service: Service, binding: Binding) -> Iterator[Ch
     for source in sorted(list_sources(view.spec(service))):
         for left in view.folder_writers(source):
             if left.removed_at and homes_of(view, home_label(left.owner or left.id, 1)) == nodes:
-                binding = replace(binding, folders=tuple(sorted({*binding.folders, source})))
+                binding = replace(
+                    binding,
+                    folders=tuple(sorted({*binding.folders, source})),
+                    folder_nodes=tuple(sorted({*binding.folder_nodes, *left.folder_nodes})),
+                )
                 yield PutBinding(record=binding)
                 rest = tuple(folder for folder in left.folders if folder != source)
                 yield from _store_left(replace(left, folders=rest))

@@ -31,6 +31,7 @@ from swarmd.dispatcher.scheduler.refusals import Refusal
 from swarmd.dispatcher.scheduler.resources import Free, can_claim, claim, unclaimed
 from swarmd.dispatcher.scheduler.stateful import (
     find_data_node,
+    find_old_folders,
     find_other_server,
     homes,
     is_restorable,
@@ -108,6 +109,7 @@ def pipeline(view: View, task: Task, *, brings_data: bool = False) -> list[Filte
         None if brings_data else _data_node_filter(view, task),
         _home_filter(view, task) or (None if brings_data else _old_copy_filter(view, task)),
         None if brings_data else _old_mount_filter(view, task),
+        None if brings_data else _old_folder_filter(view, task),
         None if brings_data else _server_filter(view, task),
         _ready_filter(view),
         _feature_filter(
@@ -317,6 +319,18 @@ def _old_mount_filter(view: View, task: Task) -> Filter | None:
                 names[candidate.node.id], candidate.node, refer_to_node(view, candidate.node)
             )
         ),
+    )
+
+
+def _old_folder_filter(view: View, task: Task) -> Filter | None:
+    """Keep a further replica from the files that a move of the first has left in a folder."""
+    node_ids = find_old_folders(view, task)
+    if not node_ids:
+        return None
+    return Filter(
+        passes=lambda candidate: candidate.node.id not in node_ids,
+        explain=lambda count: f"an old copy of its folder is on {_format_nodes(count)}",
+        tell=lambda _candidate: refusals.old_folder(),
     )
 
 

@@ -119,6 +119,13 @@ def old_volume(command: str) -> Refusal:
     return Refusal(text="has an old copy of a volume that the task writes to", gaps=(gap,))
 
 
+def old_folder() -> Refusal:
+    """Return the refusal of a node in whose folder the first replica has left an old copy."""
+    change = f"label the service {STICKY}=no, if its replicas may start on any files"
+    gap = Gap("folder", "no old copy", "old copy", change, _DATA_RISK_COST)
+    return Refusal(text="has an old copy of a folder that the task writes to", gaps=(gap,))
+
+
 def _advise_using_old_copy(purpose: str, args: Sequence[str]) -> str:
     cost = "it lacks the later writes"
     step = NextStep(purpose, args, cost, loses_data=True, needs_administrator=True)

@@ -111,10 +111,21 @@ def old_copies(view: View, task: Task) -> list[Node]:
     return find_old_copies(view, view.bound_spec(service), task.slot)
 
 
+def find_old_folders(view: View, task: Task) -> set[NodeID]:
+    """Return the former homes of the first replica's folders, if the task is a further replica."""
+    service = view.service(task.service_id)
+    binding = view.binding_of(service) if service else None
+    if service is None or binding is None or binding.binds(task.slot):
+        return set()
+    current = homes_of(view, label_of(view, service, 1))
+    return set(binding.folder_nodes) - {node.id for node in current}
+
+
 def is_placed_by_slot(view: View, task: Task) -> bool:
     """Return whether the nodes that fit the task may differ from those of other slots."""
     is_tied = homes(view, task) or find_data_node(view, task)
-    return bool(is_tied or old_copies(view, task) or find_old_mounts(view, task))
+    avoided = old_copies(view, task) or find_old_mounts(view, task) or find_old_folders(view, task)
+    return bool(is_tied or avoided)
 
 
 def slot_of(view: View, task: Task) -> Slot:

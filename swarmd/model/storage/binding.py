@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from swarmd.lib.memo import Memo
 from swarmd.model.base import Record
-from swarmd.model.ids import ServiceID
+from swarmd.model.ids import NodeID, ServiceID
 from swarmd.model.settings import STICKY
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.storage.volumes import SHARED_HOME
@@ -48,6 +48,8 @@ class Binding(Record, frozen=True, kw_only=True):
     owner: str = ""
     #: the sources of the mounts of the host's folders to which the service has written
     folders: tuple[str, ...] = ()
+    #: the nodes that have been the home of those folders.  A move leaves the files there
+    folder_nodes: tuple[NodeID, ...] = ()
     #: the anonymous volumes to which it has written, and which its later tasks mount
     image_volumes: tuple[WrittenMount, ...] = ()
     #: the stack, and the last part of the name of the image, that had those volumes

@@ -8,10 +8,11 @@ from hypothesis import strategies as st
 from msgspec.structs import replace
 
 from swarmd.dispatcher.control import bindings
+from swarmd.dispatcher.control.homes import move_home
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.node import NodeState
 from swarmd.model.service import UpdateState
-from swarmd.model.settings import MIN_RUNNING, STICKY, TWO_WRITERS
+from swarmd.model.settings import MIN_RUNNING, STICKY, TWO_WRITERS, home_label
 from swarmd.model.spec import Driver, Placement, ReplicatedJob, ServiceMode, VolumeOptions
 from swarmd.model.storage.volumes import KEPT_HOME, SHARED_HOME
 from swarmd.model.task import TaskState, WrittenMount
@@ -369,6 +370,22 @@ def test_replicas_that_cannot_share_leave_the_data_to_the_first(parts):
     cluster.change_node("n1", state=NodeState.READY)
     cluster.settle()
     assert cluster.nodes_of() == ["n1"]
+
+
+@pytest.mark.parametrize("name", ["web", "renamed"])
+def test_a_further_server_does_not_start_in_the_folder_that_the_first_has_left(name):
+    parts = {"image": "postgres", "placement": constraints("node.id!=n3")}
+    cluster = start(with_data(1, FOLDER, **parts))
+    label = home_label("web", 1)
+    cluster.commit(*move_home(cluster.tables, label, cluster.tables.node("n2"), cluster.now))
+    cluster.crash()
+    remove(cluster)
+    for replicas in (1, 2):
+        cluster.deploy(with_data(replicas, FOLDER, name=name, **parts))
+        cluster.pass_time(60)
+    assert cluster.nodes_of(name) == ["n2"]
+    assert "an old copy of its folder is on 1 node" in cluster.waiting(name)[0]
+    cluster.check_rest()
 
 
 def test_replicas_that_began_with_a_volume_each_get_them_back():
