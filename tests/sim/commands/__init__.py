@@ -6,6 +6,7 @@ reader     follows the advice of each refusal and problem, in a fork
 ways       deploys by the console, a branch and an app
 arrival    brings the project from a Docker swarm
 disasters  ends a sequence with a disaster, and compares that with its forecast
+plain      has a stack of the `docker` command, without any protection
 sequences  draws a sequence from a seed, runs it, and shrinks one that fails
 
 `python -m tests.sim.commands FIRST LAST` runs those seeds.

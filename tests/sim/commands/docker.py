@@ -82,14 +82,16 @@ def read_specs(stack: str, order: Callable[[Iterable[str]], list[str]] = sorted)
     return [_convert(stack, name, project) for name in order(project["services"])]
 
 
-def deploy(stack: str, order: Callable[[Iterable[str]], list[str]] = sorted) -> Ran:
-    """`docker stack deploy --prune -c compose.yaml`."""
+def deploy(
+    stack: str, order: Callable[[Iterable[str]], list[str]] = sorted, *, prunes: bool = True
+) -> Ran:
+    """`docker stack deploy -c compose.yaml`, usually with `--prune`."""
     client = Client(_HOST)
     specs = read_specs(stack, order)
     warnings = []
     try:
         for name, service in _list_services(client, stack).items():
-            if all(spec["Name"] != name for spec in specs):
+            if prunes and all(spec["Name"] != name for spec in specs):
                 client.delete(f"/services/{service['ID']}")
         for spec in specs:
             warnings += send(spec)
@@ -98,11 +100,26 @@ def deploy(stack: str, order: Callable[[Iterable[str]], list[str]] = sorted) -> 
     return Ran(0, "", "\n".join(warnings))
 
 
+def create_job(name: str, image: str, source: str) -> str:
+    """`docker service create --mode replicated-job`, with a read-only mount.  Returns its id."""
+    kind = "bind" if source.startswith("/") else "volume"
+    mount = {"Type": kind, "Source": source, "Target": "/input", "ReadOnly": True}
+    spec = {
+        "Name": name,
+        "TaskTemplate": {"ContainerSpec": {"Image": image, "Mounts": [mount]}},
+        "Mode": {"ReplicatedJob": {"MaxConcurrent": 1, "TotalCompletions": 1}},
+    }
+    return Client(_HOST).post("/services/create", spec)["ID"]
+
+
+def remove_service(service_id: str) -> None:
+    Client(_HOST).delete(f"/services/{service_id}")
+
+
 def remove(stack: str) -> None:
     """`docker stack rm`."""
-    client = Client(_HOST)
-    for service in _list_services(client, stack).values():
-        client.delete(f"/services/{service['ID']}")
+    for service in _list_services(Client(_HOST), stack).values():
+        remove_service(service["ID"])
 
 
 def reverse(names: Iterable[str]) -> list[str]:

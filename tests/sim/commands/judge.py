@@ -2,13 +2,15 @@
 
 1. Whatever serves has every confirmed row, unless the user has accepted or allowed that very loss.
 2. Nothing unasked deletes the last copy of a row.
-3. A database has one server.
+3. A database's files have one server.
 
-An unprotected service of the `docker` command may leave its rows on a host that died or was drained.
-Then `status` must name that host, and the rows are required again when the service returns there.
+They hold for every client, and without any label.  A further replica of a database that the user has
+scaled up is a *spare*: it may run on empty files of its own, and takes no row.
 """
 
 import itertools
+import re
+from collections import defaultdict
 from collections.abc import Iterator
 
 from swarmd.sim.world import Machine, World
@@ -18,13 +20,11 @@ FILES = "blog_files"
 #: Where Compose has what the swarm has in `FILES`.
 FOLDER = "/srv/blog/files"
 DATABASE = "postgres:16"
+#: A job with this word in its name only reads.
+READER = "archive"
 _WRITE_INTERVAL_S = 1.0
-
-
-def _locate_data(host: Machine, container) -> dict[str, str]:
-    """The path of each volume that the container has."""
-    paths = {name: host.engine.locate(name) for name in host.engine.volumes_of(container.id)}
-    return paths | {FILES: FOLDER} if FOLDER in host.engine.sources[container.id] else paths
+_JOB_S = 3
+_FURTHER_REPLICA = re.compile(r"blog_(db|pg)\.[2-9]\.")
 
 
 class Judge:
@@ -45,31 +45,49 @@ class Judge:
         #: the container that took the database's last row
         self.last_writer = ""
         self.cut_off: Machine | None = None
-        self.drained: Machine | None = None
-        #: the volumes whose services have no home
-        self.unprotected: set[str] = set()
-        #: by such a volume and a host's name, the rows that stayed there, until the user decides
-        self.left: dict[str, dict[str, dict[str, float]]] = {DATA: {}, FILES: {}}
-        #: by such a volume, the host to which the user has sent its service back
-        self._destinations: dict[str, str] = {}
+        #: the database has its files in its only mount, which is not the volume `DATA`
+        self.has_unnamed_data = False
+        self.allows_spares = False
+        #: the ids of their containers
+        self._spares: set[str] = set()
         self.failures: list[str] = []
         world.on_act = self._react
         world.loop.call_soon(self._write_regularly)
 
-    def list_writers(self, volume: str) -> Iterator[tuple[Machine, object]]:
+    def _locate_data(self, host: Machine, container) -> dict[str, str]:
+        """The path of each volume that the container has."""
+        engine = host.engine
+        sources = engine.sources[container.id]
+        paths = {name: engine.locate(name) for name in engine.volumes_of(container.id)}
+        if FOLDER in sources:
+            paths[FILES] = FOLDER
+        if self.has_unnamed_data and FILES not in paths and sources:
+            (source,) = sources
+            paths[DATA] = paths.get(source, source)
+        return paths
+
+    def _list_users(self, volume: str) -> Iterator[tuple[Machine, object]]:
         """A database whose pool has failed confirms no row."""
         for host in self._world.machines:
             if getattr(host.engine, "pool_fault", ""):  # no pool fails in the simulator of 0.4.0
                 continue
             for container in host.engine.containers.values():
-                if container.status == "running" and volume in _locate_data(host, container):
+                if container.status == "running" and volume in self._locate_data(host, container):
                     yield host, container
+
+    def list_writers(self, volume: str) -> Iterator[tuple[Machine, object]]:
+        for host, container in self._list_users(volume):
+            if container.id not in self._spares and READER not in container.name:
+                yield host, container
+
+    def has_spare(self) -> bool:
+        return any(container.id in self._spares for _, container in self._list_users(DATA))
 
     def read_rows(self, volume: str) -> set[str]:
         """The rows that the volume's running containers see."""
         rows = set()
         for host, container in self.list_writers(volume):
-            rows.update(host.engine.directories.get(_locate_data(host, container)[volume], ()))
+            rows.update(host.engine.directories.get(self._locate_data(host, container)[volume], ()))
         return rows
 
     def find_last_host(self, volume: str) -> Machine | None:
@@ -84,23 +102,41 @@ class Judge:
     def _react(self, host: Machine, what: str, container) -> None:
         if what != "start":
             return
-        if "_once" in container.name:
-            self._world.loop.call_later(3, host.engine.exited, container.id, 0)
-        for volume in self.required.keys() & _locate_data(host, container).keys():
-            self._check_and_write(volume, host, container)
-        servers = [c.name for _, c in self.list_writers(DATA) if self._is_server(c)]
-        if len(servers) > 1:
-            self.failures.append(f"{DATA} has two servers: {sorted(servers)}")
+        if "_once" in container.name or READER in container.name:
+            self._world.loop.call_later(_JOB_S, host.engine.exited, container.id, 0)
+        paths = self._locate_data(host, container)
+        if self.allows_spares and _FURTHER_REPLICA.match(container.name):
+            self._note_spare(host, container, paths[DATA])
+        if container.id not in self._spares:
+            for volume in sorted(self.required.keys() & paths.keys()):
+                self._check_and_write(volume, host, container)
+        self._check_servers()
+
+    def _note_spare(self, host: Machine, container, path: str) -> None:
+        """One that has found any row is the database, and needs them all."""
+        files = host.engine.directories[path]
+        if not any(file.startswith("row ") for file in files):
+            self._spares.add(container.id)
+            host.engine.directories[path] += (f"the files of {container.name}",)
+
+    def _check_servers(self) -> None:
+        """The rows have one server in all, and so have the files of each spare."""
+        servers = defaultdict(list)
+        for host, container in self._list_users(DATA):
+            if self._is_server(container):
+                servers[host.name, self._locate_data(host, container)[DATA]].append(container.name)
+                if container.id not in self._spares:
+                    servers[DATA].append(container.name)
+        if names := next((names for names in servers.values() if len(names) > 1), None):
+            self.failures.append(f"{DATA} has two servers: {sorted(names)}")
 
     @staticmethod
     def _is_server(container) -> bool:
         return container.image.startswith((DATABASE, "sha256:")) and "_once" not in container.name
 
     def _check_and_write(self, volume: str, host: Machine, container) -> None:
-        path = _locate_data(host, container)[volume]
+        path = self._locate_data(host, container)[volume]
         present = set(host.engine.directories.get(path, ()))
-        if volume in self.unprotected:
-            self._follow_move(volume, host)
         if lost := self.required[volume].keys() - present:
             if not self._is_allowed(volume, lost):
                 self.failures.append(
@@ -111,6 +147,8 @@ class Judge:
                 del self.required[volume][row]
             if self._floors.pop(volume, None) is not None:
                 self._kept[volume] -= lost
+        if READER in container.name:
+            return
         row = f"row {next(self._numbers):05}"
         host.engine.directories[path] += (row,)
         self.required[volume][row] = self._world.loop.now
@@ -120,35 +158,6 @@ class Judge:
             self.last_writer = container.name
         if host is not self.cut_off:
             self._orphaned.discard(volume)
-
-    def _follow_move(self, volume: str, host: Machine) -> None:
-        """After a move with a reason, require the rows that were written on the new host."""
-        former = self._last_host.get(volume, host)
-        is_returning = self._destinations.get(volume) == host.name
-        has_reason = is_returning or volume in self._orphaned or former is self.drained
-        if former is host or not has_reason:
-            return
-        left = self.left[volume]
-        left[former.name] = self.required[volume]
-        self.required[volume] = left.pop(host.name, {})
-        if is_returning:
-            del self._destinations[volume]
-            self.give_up_left_rows(volume)
-
-    def expect_return(self, volume: str) -> None:
-        """With two workers, rows stay behind on one host at most."""
-        for name in self.left[volume]:
-            self._destinations[volume] = name
-
-    def give_up_left_rows(self, volume: str) -> None:
-        self.left[volume].clear()
-        self.give_up_lost_rows(volume)
-
-    def check_return(self, volume: str) -> None:
-        """A service that was sent back to its rows serves nowhere else."""
-        name = self._destinations.get(volume)
-        if name and any(self.list_writers(volume)):
-            self.failures.append(f"the advice has not brought {volume} back to {name}")
 
     def _is_allowed(self, volume: str, lost: set[str]) -> bool:
         if volume in self._floors and lost.isdisjoint(self._floors[volume]):

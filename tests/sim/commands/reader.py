@@ -73,6 +73,7 @@ _FINAL_REFUSALS = (
     # Data stays, unless the user no longer wants it.
     "if that is no longer needed",
     "Only if that data is no longer wanted",
+    "To delete those writes for good",
 )
 #: These problems say that they end after ten minutes or a day, which no sequence has.
 _ENDS_WITH_TIME = re.compile("This is listed until|That ends by itself")

@@ -15,7 +15,7 @@ from msgspec.structs import replace
 
 from swarmd.sim import world
 from tests import advice
-from tests.sim.commands.disasters import WarnedUser
+from tests.sim.commands.plain import PlainUser
 from tests.sim.commands.user import InterruptibleTerminal
 from tests.unit.daemon.swarm import Swarm
 
@@ -76,18 +76,27 @@ PLAIN = "plain"
 DOCKER_STEPS = ("docker deploy", "docker rm;docker deploy", "undo", "protect blog", "swarmd {up}")
 #: Every fourteenth seed takes some of these before `PLAIN`, while its stack is not protected.
 UNPROTECTED_STEPS = {
-    "evict home|home|other": 4,
-    "crash home|home|other": 3,
+    "evict home|home|other 1|20|20": 5,
+    "crash home|home|other": 2,
     "kill home": 1,
-    "revive": 2,
-    "decide db|db|web return|return|accept-loss": 6,
+    "cut": 0.5,
+    "revive": 1.5,
+    "advice 0": 1,
     "docker deploy|deploy|rm": 3,
-    "edit": 1,
-    "rename remove": 2,
+    "edit": 2,
+    "rename remove|beside": 3,
+    "order start-first|start-first|stop-first": 2,
+    "pin home|home|other|nowhere": 2,
+    "replicas db|db|web 0|1|2|2": 4,
+    "share ro|rw|nothing": 2,
+    "job db|web": 2,
+    "prune home|other volume": 1,
     "swarmd service update --detach --no-resolve-image --force blog_{db}": 1,
-    "swarmd service scale --detach blog_{db}=0|blog_{db}=1": 1,
-    "protect blog|blog_{db}|blog_web": 1.5,
 }
+#: Its stack may get a part of its protection early.
+_EARLY_PROTECTION = {"protect blog|blog_{db}|blog_web": 1.5}
+#: Every thirteenth of the other seeds takes only such steps.  Its first says where the database's files are.
+STORES = ("store volume", "store image", "store folder")
 #: Every eleventh of the other seeds begins with a stack that `node add --take-over` has brought.
 ARRIVED = "arrived"
 ARRIVED_STEPS = {
@@ -127,7 +136,7 @@ LENGTH = 16
 _WEAR_LENGTH = 3
 _MAX_TRIES = 10
 #: Other steps need these, so shrinking keeps them.
-_FRAME = (PLAIN, ARRIVED, FINISH, "free_placement")
+_FRAME = (*STORES, PLAIN, ARRIVED, FINISH, "free_placement")
 #: The commands that `User` types for the other steps, and when it follows advice.
 TYPED = (
     *("up", "backup", "restore", "swarm join", "swarm leave", "node drain", "node rm"),
@@ -137,7 +146,13 @@ TYPED = (
 
 
 def draw(seed: int) -> list[str]:
+    if seed % 13 == 0 and seed % 7:
+        return draw_unprotected(seed)
     return [*_draw_life(seed), *draw_disaster(seed)]
+
+
+def draw_unprotected(seed: int) -> list[str]:
+    return [STORES[seed % len(STORES)], *_choose(UNPROTECTED_STEPS, random.Random(seed))]
 
 
 def draw_disaster(seed: int) -> list[str]:
@@ -153,7 +168,8 @@ def draw_disaster(seed: int) -> list[str]:
 
 def _draw_life(seed: int) -> list[str]:
     if seed % 14 == 0:
-        return [*_choose(UNPROTECTED_STEPS, random.Random(seed)), *draw_plain(seed)]
+        weights = UNPROTECTED_STEPS | _EARLY_PROTECTION
+        return [*_choose(weights, random.Random(seed)), *draw_plain(seed)]
     if seed % 7 == 0:
         return draw_plain(seed)
     if seed % 11 == 0:
@@ -225,7 +241,7 @@ def _run_on(swarm: Swarm, seed: int, steps: Sequence[str], only: str) -> str:
             patch.setenv("DOCKER_CONFIG", folder)
             patch.setenv("XDG_CONFIG_HOME", folder)
             with advice.terminal(swarm) as terminal:
-                return _take_steps(WarnedUser(terminal, has_mirror=has_mirror), steps, only)
+                return _take_steps(PlainUser(terminal, has_mirror=has_mirror), steps, only)
     finally:
         gc.enable()
         swarm.end()
@@ -235,25 +251,37 @@ def _derive_key_quickly(passphrase: str, salt: bytes) -> bytes:
     return hashlib.sha256(salt + passphrase.encode()).digest()
 
 
-def _take_steps(user: WarnedUser, steps: Sequence[str], only: str) -> str:
+def _find_store(steps: Sequence[str]) -> str:
+    return next((step.removeprefix("store ") for step in steps if step in STORES), "")
+
+
+def _begin(user: PlainUser, steps: Sequence[str]) -> None:
+    if ARRIVED in steps:
+        user.arrive()
+    elif store := _find_store(steps):
+        user.begin_unprotected(store)
+    else:
+        user.begin(is_plain=PLAIN in steps)
+
+
+def _take_steps(user: PlainUser, steps: Sequence[str], only: str) -> str:
     def find_failure() -> str:
         return next((text for text in user.judge.failures if re.search(only, text)), "")
 
     user.tries_advice = not only
-    if ARRIVED in steps:
-        user.arrive()
-    else:
-        user.begin(is_plain=PLAIN in steps)
+    _begin(user, steps)
     for step in steps:
         if step == PLAIN:
             user.protect_plain_stack()
         elif step == FINISH:
             user.finish()
-        elif step != ARRIVED:
+        elif step not in (ARRIVED, *STORES):
             user.take(step)
         if failure := find_failure():
             return failure
-    if FINISH not in steps:
+    if _find_store(steps):
+        user.restore_stack()
+    elif FINISH not in steps:
         user.finish()
     return find_failure()
 
@@ -266,9 +294,15 @@ def run_quietly(seed: int, steps: Sequence[str], only: str = "") -> str:
 def search(pattern: str, only: str) -> str:
     """The first such failure among the seeds whose steps, joined by `;`, match the pattern.
 
-    A pattern with a disaster stands for only the end of a sequence, and any other for its commands.
+    A pattern with a disaster stands for only the end of a sequence, one with a store for an unprotected
+    stack, and any other for the commands of a project.
     """
-    draw_part = draw_disaster if "disaster" in pattern else draw_commands
+    if "disaster" in pattern:
+        draw_part = draw_disaster
+    elif pattern.startswith("^store "):
+        draw_part = draw_unprotected
+    else:
+        draw_part = draw_commands
     seeds = (seed for seed in itertools.count(1) if re.search(pattern, ";".join(draw_part(seed))))
     failures = (
         run_quietly(seed, draw_part(seed), only) for seed in itertools.islice(seeds, _MAX_TRIES)
@@ -277,7 +311,7 @@ def search(pattern: str, only: str) -> str:
 
 
 def _classify(failure: str) -> str:
-    return re.search("lacks|deleted|two servers|advice|protection|forecast|$", failure)[0]
+    return re.search("lacks|deleted|two servers|advice|protection|forecast|serve|$", failure)[0]
 
 
 def shrink(seed: int, steps: Sequence[str], failure: str) -> list[str]:

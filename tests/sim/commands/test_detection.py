@@ -1,17 +1,19 @@
 """The seeds of the real commands find planted bugs, and the faults of earlier releases."""
 
 import os
+import re
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
 
+from swarmd.dispatcher.control.binding_choice import Choice
 from swarmd.lib.advice import NextStep
 from tests.house.tree import ROOT
-from tests.real.versions import LEVEL_9, LEVEL_10, SOURCE, unpacked
+from tests.real.versions import LATEST, LEVEL_9, LEVEL_10, SOURCE, unpacked
 from tests.sim.commands import sequences
-from tests.sim.commands.sequences import draw, run, search, shrink
+from tests.sim.commands.sequences import run, search, shrink
 
 pytestmark = pytest.mark.striped
 
@@ -49,37 +51,59 @@ FALSE_PROMISES = {
     ),
 }
 
-#: Bugs in the care of unprotected data: what is replaced and by what, a seed, and its words.
+_EMPTY_DATABASE = r"blog_db\.1.* lacks row .* of blog_data"
+#: The ways in which 0.6.0 loses the rows of a stack of the `docker` command, likewise.
+UNSAFE_DEFAULTS = {
+    "a drain leaves a volume behind": ("^store volume;evict home 20", _EMPTY_DATABASE),
+    "a death leaves a volume behind": ("^store volume;crash home", _EMPTY_DATABASE),
+    "an update discards an image's volume": ("^store image;edit", _EMPTY_DATABASE),
+    "an update leaves a folder behind": ("^store folder;share r[ow];edit", _EMPTY_DATABASE),
+    "scaling starts a second server": ("^store volume;pin home;replicas db 2", "two servers"),
+    "start-first starts a second server": (
+        "^store folder;pin home;order start-first",
+        "two servers",
+    ),
+    "a rename starts a second server": ("^store volume;rename beside", "two servers"),
+    "a sharer gets an empty volume": ("^store volume;share r", "gallery.* lacks row"),
+    "a job reads an empty volume": ("^store volume;job", "archive.* lacks row"),
+    "a further replica gets an empty volume": (
+        "^store volume;replicas web 2",
+        r"blog_web\.2.* lacks row",
+    ),
+}
+
+_CONTROL = "swarmd.dispatcher.control"
+#: Bugs in the bindings: what is replaced and by what, and the unsafe default that comes back.
 PLANTED = {
-    "a slot forgets its node": (
-        "swarmd.dispatcher.scheduler.local_volumes.find_record",
+    "nothing is bound": (
+        f"{_CONTROL}.bindings.choose_binding",
+        lambda *_: Choice(),
+        "a death leaves a volume behind",
+    ),
+    "a task does not get the volumes of its predecessor": (
+        f"{_CONTROL}.passes.hand_on_volumes",
+        lambda *_: (),
+        "an update discards an image's volume",
+    ),
+    "a node reports no write": (
+        "swarmd.agent.writes._list_watched",
+        lambda *_: (),
+        "an update leaves a folder behind",
+    ),
+    "no server is recognised": (
+        "swarmd.dispatcher.scheduler.stateful.share_database_files",
+        lambda *_: False,
+        "a rename starts a second server",
+    ),
+    "no service shares a home": (
+        f"{_CONTROL}.binding_choice.list_holders",
+        lambda *_: (),
+        "a sharer gets an empty volume",
+    ),
+    "a job ignores homes": (
+        "swarmd.dispatcher.scheduler.stateful.find_visited_home",
         lambda *_: None,
-        14,
-        "lacks row",
-    ),
-    "status is silent about left data": (
-        "swarmd.health.left_data.follows_volumes",
-        lambda _: False,
-        14,
-        "no advice names",
-    ),
-    "a return moves nothing": (
-        "swarmd.model.storage.slot_volumes.SlotVolumes.return_to",
-        lambda record, *_: record.accept(),
-        14,
-        "has not brought",
-    ),
-    "a stack file ends the home that a take-over has given": (
-        "swarmd.api.docker.services.KEPT_LABELS",
-        (),
-        11,
-        "lacks row",
-    ),
-    "the empty volume is protected": (
-        "swarmd.volumes.protection.new_homes.HomeFinder._check_left_data",
-        lambda *_: None,
-        28,
-        "protection without its rows",
+        "a job reads an empty volume",
     ),
 }
 
@@ -139,6 +163,14 @@ def test_the_disasters_find_a_false_promise(pattern: str, words: str, tmp_path: 
     assert "has not returned as forecast" in search_with(LEVEL_10, pattern, words, tmp_path)
 
 
+@pytest.mark.parametrize(("pattern", "words"), UNSAFE_DEFAULTS.values(), ids=UNSAFE_DEFAULTS)
+def test_the_seeds_find_an_unsafe_default(
+    pattern: str, words: str, tmp_path_factory: pytest.TempPathFactory
+) -> None:
+    folder = tmp_path_factory.getbasetemp() / "latest release"  # which is compiled only once
+    assert re.search(words, search_with(LATEST, pattern, words, folder))
+
+
 def search_with(version: Path, pattern: str, words: str, folder: Path) -> str:
     """The first such failure with the code of that version, or the last line of an error."""
     code = unpacked(version / SOURCE, folder)
@@ -155,12 +187,12 @@ def search_with(version: Path, pattern: str, words: str, folder: Path) -> str:
     return done.stderr.splitlines()[-1]
 
 
-@pytest.mark.parametrize(("target", "bug", "seed", "words"), PLANTED.values(), ids=PLANTED)
-def test_a_seed_finds_a_planted_bug(
-    target: str, bug: object, seed: int, words: str, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize(("target", "bug", "fault"), PLANTED.values(), ids=PLANTED)
+def test_the_seeds_find_a_bug_in_the_bindings(
+    target: str, bug: object, fault: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(target, bug)
-    assert words in run(seed, draw(seed), only=words)
+    assert search(*UNSAFE_DEFAULTS[fault])
 
 
 @pytest.mark.parametrize(

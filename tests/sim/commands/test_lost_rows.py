@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.sim.commands.sequences import draw, draw_commands, run
+from tests.sim.commands.sequences import STORES, draw, draw_commands, run
 
 pytestmark = pytest.mark.striped
 
@@ -95,12 +95,25 @@ FOUND = {
         41,
         "layout plain;rejoin home;prune home system;layout together",
     ),
+    "a second server starts in the folder that a drain has left": (
+        14,
+        "store folder;evict home;replicas db 2",
+    ),
 }
 
 
 @pytest.mark.parametrize(("seed", "steps"), FOUND.values(), ids=FOUND)
 def test_a_sequence_that_has_lost_rows(seed: int, steps: str) -> None:
     assert run(seed, steps.split(";")) == ""
+
+
+@pytest.mark.parametrize("store", STORES)
+def test_a_plain_stack_meets_each_way_in_which_0_6_lost_rows(store: str) -> None:
+    steps = (
+        "share ro;edit;job db;job web;replicas web 2;evict home;crash home;pin home;order start-first;"
+        "replicas db 2;replicas db 1;rename beside"
+    )
+    assert run(1, [store, *steps.split(";")]) == ""
 
 
 @pytest.mark.parametrize(

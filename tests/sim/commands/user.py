@@ -7,7 +7,6 @@ import re
 import tarfile
 from pathlib import Path
 
-from swarmd.model.settings import is_sticky
 from swarmd.ports import Container
 from swarmd.sim.fakes.engine_state import volume_path
 from swarmd.sim.workloads.client import Client
@@ -21,11 +20,8 @@ from tests.sim.commands.judge import DATA, DATABASE, FILES, Judge
 _PROTECTED_LABEL = "io.swarmd.protected"
 UP = "up -d --pull never --timeout 20s --remove-orphans"
 _WEB = "web:1"
-_VOLUMES = {"db": DATA, "web": FILES}
 _MAX_LOSS_S = 120
 SETTLE_S = 4
-#: After this a task counts as running.  What one writes before that is reported to nobody.
-_START_S = 10
 #: While a host is dead, most commands only wait.
 _MAX_DEAD_STEPS = 4
 #: The commands after which the newest rows may be gone, by the user's word.
@@ -64,6 +60,8 @@ class User:
         self._steps_since_death = 0
         self._has_swarm_backup = self._is_external = self._was_protected = False
         self._is_plain = False
+        #: the volumes of a plain stack that `protect` has not covered yet
+        self._unprotected: set[str] = set()
         #: the step may delete the last copy of rows
         self._may_delete = False
         #: by which edits are deployed; empty before the first choice
@@ -92,32 +90,20 @@ class User:
         for host in self._world.machines[1:]:
             self._join(host)
         self._loop.run_until_complete(set_up_backups(Client(self._world), self._manager))
-        if self._has_mirror:
-            self.judge.max_loss_s = dict.fromkeys((DATA, FILES), _MAX_LOSS_S)
         self._write_project()
         if not is_plain:
+            self._allow_failovers()
             assert self.type(UP).code == 0
             return
         self._way = "docker"
         self._is_plain = True
-        self.judge.unprotected = {DATA, FILES}
+        self._unprotected = {DATA, FILES}
         self._deploy()
         self._terminal.wait(SETTLE_S)
 
-    def protect_plain_stack(self) -> None:
-        """With all hosts back, the user returns to any rows that stayed behind, and protects them."""
-        if self._dead:
-            self.take("revive")
-            self.take("wait 20")
-        if not all(any(self.judge.list_writers(volume)) for volume in (DATA, FILES)):
-            self.take("docker deploy")
-            self.take("wait 20")
-        for service, volume in _VOLUMES.items():
-            if self.judge.left[volume]:
-                self.take(f"decide {service} return")
-        self.do_protect("blog")
-        if self.judge.unprotected:
-            self.judge.failures.append("the plain stack gets no protection")
+    def _allow_failovers(self) -> None:
+        if self._has_mirror:
+            self.judge.max_loss_s = dict.fromkeys((DATA, FILES), _MAX_LOSS_S)
 
     def take(self, step: str) -> None:
         """Carry out one step, and let the judge look."""
@@ -133,7 +119,6 @@ class User:
             getattr(self, f"do_{name}")(*args)
         self._terminal.wait(SETTLE_S)
         self.judge.check_copies(was_asked=self._may_delete)
-        self._check_left_rows()
         if not self._manager.daemon.view().open_operations():
             self.judge.end_acceptance()
 
@@ -166,8 +151,6 @@ class User:
             self._terminal.calls_left = None
         self._log(f"exit status {ran.code}\n{ran.out}{ran.err}")
         assert "Traceback" not in ran.err
-        if ran.code == 0:
-            self._note_decision(command)
         return ran
 
     def _note_consent(self, command: str) -> None:
@@ -181,21 +164,9 @@ class User:
             if "volume restore" in command:
                 is_of_backup = not (has_mirror and re.search("--mirror|--lost", command))
                 judge.accept(volume, self._read_last_backup(volume) if is_of_backup else set())
-            elif volume in judge.unprotected and re.search("accept-loss|volume return", command):
-                continue  # see `_note_decision`
             elif _GIVES_UP.search(command) or self._may_delete:
                 judge.accept(volume)
                 judge.give_up_lost_rows(volume)
-
-    def _note_decision(self, command: str) -> None:
-        """Tell the judge what has become of the rows that a service without a home has left."""
-        volume = FILES if "blog_web" in command else DATA
-        if command.startswith("volume return"):
-            self.judge.expect_return(volume)
-            self._terminal.wait(20)
-            self.judge.check_return(volume)
-        elif command.startswith("volume accept-loss"):
-            self.judge.give_up_left_rows(volume)
 
     def _list_concerned(self, command: str) -> list[str]:
         """A command about `web` or its volume spares the database, unless they have shared a home."""
@@ -210,11 +181,14 @@ class User:
     # ---- the project
 
     def _write_project(self) -> None:
+        Path("compose.yaml").write_text(json.dumps(self._describe_project()))
+
+    def _describe_project(self) -> dict:
         placement = {"constraints": [self._constraint]}
         copies = {"swarmd.mirror": "5s", "swarmd.failover-max-loss": f"{_MAX_LOSS_S}s"}
         if self._is_plain:
             copies["swarmd.sticky"] = "yes"
-        has_copies = self._has_mirror and not self.judge.unprotected
+        has_copies = self._has_mirror and not self._unprotected
         database = {
             "image": DATABASE,
             "volumes": ["data:/var/lib/postgresql/data"],
@@ -230,8 +204,7 @@ class User:
             web["volumes"] = []
         volumes = {"data": {"name": self._volume_name, "external": self._is_external}, "files": {}}
         services = {self._name: database, "web": web}
-        project = {"name": "blog", "services": services, "volumes": volumes}
-        Path("compose.yaml").write_text(json.dumps(project))
+        return {"name": "blog", "services": services, "volumes": volumes}
 
     def do_edit(self) -> None:
         self._edits += 1
@@ -266,17 +239,21 @@ class User:
         self._terminal.calls_left = None
 
     def do_docker(self, verb: str) -> None:
-        """`docker stack deploy` or `docker stack rm`, which never end a protection."""
+        """`docker stack deploy` or `docker stack rm`, which never end a protection.
+
+        `add` is a deployment without `--prune`.
+        """
         self._write_project()
         self._log(f"$ docker stack {verb} blog")
-        is_covered = DATA not in self.judge.unprotected
+        is_covered = DATA not in self._unprotected
         was_protected = is_covered and self._is_protected(f"blog_{self._find_name()}")
         self._terminal.turn_to(self._manager)
         self._terminal.calls_left = None
         if verb == "rm":
             docker.remove("blog")
             return
-        ran = docker.deploy("blog", docker.reverse if self._edits % 2 else sorted)
+        order = docker.reverse if self._edits % 2 else sorted
+        ran = docker.deploy("blog", order, prunes=verb != "add")
         self._log(f"exit status {ran.code}\n{ran.err}")
         if was_protected and not (ran.code or self._is_protected(f"blog_{self._name}")):
             self.judge.failures.append("a stack file has ended the protection")
@@ -284,16 +261,6 @@ class User:
     def do_protect(self, *flags: str) -> None:
         self._was_protected = True
         self.type(" ".join(("protect --yes", *flags)).format(db=self._find_name()))
-        for service, volume in _VOLUMES.items():
-            name = self._name_service(service)
-            if (
-                volume in self.judge.unprotected
-                and self._is_protected(name)
-                and self._has_home(name)
-            ):
-                self.judge.unprotected.remove(volume)
-                if self.judge.left[volume]:
-                    self.judge.failures.append(f"{volume} got its protection without its rows")
 
     def do_release(self) -> None:
         """Both services follow their tags, which get new images."""
@@ -333,10 +300,6 @@ class User:
         service = view.service_named(name)
         labels = view.spec(service).labels if service else {}
         return labels.get(_PROTECTED_LABEL, "none") != "none"
-
-    def _has_home(self, name: str) -> bool:
-        view = self._manager.daemon.view()
-        return is_sticky(view.spec(view.service_named(name)).labels)
 
     def do_rename(self, how: str) -> None:
         """`keep` leaves the former service there, stopped."""
@@ -436,16 +399,12 @@ class User:
         self.type(f"node drain {flag} {node}")
         self.type(f"node update --availability active {node}")
 
-    def do_evict(self, which: str) -> None:
+    def do_evict(self, which: str, seconds: str = "20") -> None:
         """A drain as the `docker` command orders it, with no question about data."""
-        self._terminal.wait(_START_S)
-        host = self._find_host(which)
-        self.judge.drained = host
-        node = host.node_id or "gone"
+        node = self._find_host(which).node_id or "gone"
         self.type(f"node update --availability drain {node}")
-        self._terminal.wait(_START_S)
+        self._terminal.wait(int(seconds))
         self.type(f"node update --availability active {node}")
-        self.judge.drained = None
 
     def do_kill(self, which: str) -> None:
         host = self._find_host(which)
@@ -455,8 +414,7 @@ class User:
             self._loop.call_soon(lambda: self._world.kill(host, power=True))
 
     def do_crash(self, which: str) -> None:
-        """The host dies, and returns after the swarm has stopped waiting for it."""
-        self._terminal.wait(_START_S)
+        """The host dies, and returns after the swarm has marked it down."""
         self.do_kill(which)
         self._terminal.wait(40)
         self.do_revive()
@@ -561,32 +519,3 @@ class User:
                 self.type("swarm leave --force", host)
                 self._terminal.wait(SETTLE_S)
                 self._join(host)
-
-    # ---- advice
-
-    def _check_left_rows(self) -> None:
-        """While a service runs without its earlier rows, `status` names each host that has some."""
-        for service, volume in _VOLUMES.items():
-            if self.judge.left[volume] and any(self.judge.list_writers(volume)):
-                title = self._find_left_data(service).get("Title", "")
-                for name in self.judge.left[volume]:
-                    if name not in title:
-                        self.judge.failures.append(
-                            f"no advice names the rows of {volume} on {name}"
-                        )
-
-    def _find_left_data(self, service: str) -> dict:
-        """The problem of `status` about data that the service has left; empty if there is none."""
-        words = f"{self._name_service(service)}.1 runs without the data"
-        problems = json.loads(self._terminal.run(self._manager, "swarmd status --json").out)
-        return next((problem for problem in problems if words in problem["Title"]), {})
-
-    def do_decide(self, service: str, verb: str) -> None:
-        """Type the `volume return` or `volume accept-loss` that `status` prints for the service.
-
-        Where it prints none, the user types `volume return` all the same.
-        """
-        commands = find_commands(self._find_left_data(service).get("Cause", ""))
-        unasked = f"swarmd volume return {self._name_service(service)}"
-        command = next((line for line in commands if f" volume {verb} " in line), unasked)
-        self.type(command.removeprefix("swarmd "), may_lose=False)
