@@ -267,6 +267,7 @@ class Examiner:
             needs_action = True
         elif any(is_about_to_move(view, service, first.slot, home) for home in homes(view, first)):
             cause = f"{called(view, first)} {wait_phrase} for the move of its data"
+            steps = (NextStep("wait until the move has ended"),)
             has_open_volume_operation = True
         elif not follows:
             follows = _find_save_obstacle(view, service)

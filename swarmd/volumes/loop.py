@@ -318,6 +318,8 @@ def _concerns_drains(view: View, change: Touched) -> bool:
         node = view.node(change.id)
         moves = view.operations().values()
         return bool(node and node.homes) or any(move.is_retried for move in moves)
+    if change.kind is Kind.BINDING:  # a new service may get a home that its constraints exclude
+        return True
     service = view.service(change.id) if change.kind is Kind.SERVICE else None
     return service is not None and is_sticky(view.bound_spec(service).labels)
 

@@ -44,6 +44,7 @@ DEAD_ENDS_OF_STACKS = {
         ),
     ),
     "a second server finds no files of its own": (1, "store volume;pin home;replicas db 2"),
+    "a new service waits for a move that nobody plans": (30, "store volume;docker rm;pin other"),
 }
 
 
