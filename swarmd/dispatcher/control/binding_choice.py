@@ -36,6 +36,7 @@ from swarmd.model.settings import home_label, is_sticky, move_after
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.storage.binding import Binding, Scope
 from swarmd.model.storage.databases import keeps_own_files
+from swarmd.model.storage.host_folders import list_folder_mounts
 from swarmd.model.storage.slot_volumes import SlotVolumes
 from swarmd.model.storage.volumes import KEPT_HOME, PROTECTED, SHARED_HOME
 from swarmd.model.storage.writers import normalise_source
@@ -123,7 +124,21 @@ class _Chooser:
         has_folder = any(source.startswith("/") for source in self._sources)
         folders = {one for one in self._binding.folders if has_folder or one in mounted}
         local = {name for name in volumes if not is_remote(self._view, name, node)}
-        return local | folders
+        return local | folders or self._left_folders
+
+    @cached_property
+    def _left_folders(self) -> set[str]:
+        """The folders that a new service takes over from removed ones of its stack, as at a rename."""
+        stack = self._spec.labels.get(NAMESPACE_LABEL)
+        if not stack or any(map(has_started, self._tasks)):
+            return set()
+        sources = (normalise_source(mount.source) for mount in list_folder_mounts(self._spec))
+        return {
+            source
+            for source in sources
+            for left in self._view.folder_writers(source)
+            if left.stack == stack and left.service_id not in self._view.services()
+        }
 
     @cached_property
     def _holders(self) -> list[Holder]:
@@ -143,7 +158,11 @@ class _Chooser:
             holder
             for holder in self._holders
             if holder.owner is None and holder.source in self._sources
-            if holder.suits(self._spec) or (holder.stack == stack and holder.source in self._data)
+            if holder.suits(self._spec)
+            or (
+                holder.source in self._data
+                and (holder.stack == stack or holder.source in self._left_folders)
+            )
         ]
 
     @cached_property

@@ -119,7 +119,11 @@ def _add_writes(view: View, service: Service, binding: Binding) -> Binding:
                 volumes.setdefault(posixpath.normpath(written.target), written)
     image = _name_image(spec) if volumes else ""
     return replace(
-        binding, folders=tuple(sorted(folders)), image_volumes=tuple(volumes.values()), image=image
+        binding,
+        folders=tuple(sorted(folders)),
+        stack=spec.labels.get(NAMESPACE_LABEL, "") if folders else "",
+        image_volumes=tuple(volumes.values()),
+        image=image,
     )
 
 
@@ -157,10 +161,12 @@ def _take_folders(view: View, service: Service, binding: Binding) -> Iterator[Ch
         return
     for source in sorted(list_sources(view.spec(service))):
         for left in view.folder_writers(source):
-            if left.removed_at and homes_of(view, home_label(left.owner or left.id, 1)) == nodes:
+            is_removed = view.service(left.service_id) is None
+            if is_removed and homes_of(view, home_label(left.owner or left.id, 1)) == nodes:
                 binding = replace(
                     binding,
                     folders=tuple(sorted({*binding.folders, source})),
+                    stack=view.spec(service).labels.get(NAMESPACE_LABEL, ""),
                     folder_nodes=tuple(sorted({*binding.folder_nodes, *left.folder_nodes})),
                 )
                 yield PutBinding(record=binding)

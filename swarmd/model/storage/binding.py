@@ -48,6 +48,8 @@ class Binding(Record, frozen=True, kw_only=True):
     owner: str = ""
     #: the sources of the mounts of the host's folders to which the service has written
     folders: tuple[str, ...] = ()
+    #: the service's stack, if it has such folders
+    stack: str = ""
     #: the nodes that have been the home of those folders.  A move leaves the files there
     folder_nodes: tuple[NodeID, ...] = ()
     #: the anonymous volumes to which it has written, and which its later tasks mount

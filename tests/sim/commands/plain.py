@@ -8,11 +8,14 @@ from swarmd.model.settings import is_sticky
 from tests.sim.commands import docker
 from tests.sim.commands.disasters import WarnedUser
 from tests.sim.commands.judge import DATA, DATABASE, FILES, READER
+from tests.sim.commands.user import SETTLE_S
 
 _DATA_PATH = "/var/lib/postgresql/data"
 _DATA_FOLDER = "/srv/blog/data"
 _VOLUMES = {"db": DATA, "web": FILES}
 _JOB_S = 10
+#: A move that has failed is tried again after a minute.
+_RETRY_S = 70
 #: In this time a deployment takes effect, with any move that is still under way.
 _DEPLOY_S = 30
 
@@ -38,6 +41,9 @@ class PlainUser(WarnedUser):
         for host in self._world.machines:
             host.engine.directories[_DATA_FOLDER] = ()
         self.begin(is_plain=True)
+        # A node reports a task's first write to a folder or an image's volume only after a moment.
+        self._terminal.wait_until(lambda: any(self.judge.list_writers(DATA)))
+        self._terminal.wait(SETTLE_S)
 
     def _describe_project(self) -> dict:
         project = super()._describe_project()
@@ -105,6 +111,14 @@ class PlainUser(WarnedUser):
         job_id = docker.create_job(READER, "web:1", source)
         self._terminal.wait(_JOB_S)
         docker.remove_service(job_id)
+
+    def do_clear_folders(self) -> None:
+        """A spare's files keep the database from moving to its host, until the user takes them away."""
+        for host in self._world.machines:
+            files = host.engine.directories.get(_DATA_FOLDER)
+            if files and not any(file.startswith("row ") for file in files):
+                host.engine.directories[_DATA_FOLDER] = ()
+        self._terminal.wait(_RETRY_S)
 
     # ---- the end
 

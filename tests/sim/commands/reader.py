@@ -46,6 +46,7 @@ _BY_HAND = {
     "run three managers": "add_host manager manager",
     "docker (update --restart=no|stop|kill|compose -p blog stop)": "stop_compose",
     "^(deploy|try) again$": "nothing",  # the refused command is typed again anyway
+    "remove the cause, and wait for the next attempt": "clear_folders",
     "load the image on": "load_images",
     "give all of the project's files|mount that absolute path at": "use_composes_files",
     "give it another `name`": "rename_volume",

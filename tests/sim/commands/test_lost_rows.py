@@ -99,6 +99,10 @@ FOUND = {
         14,
         "store folder;evict home;replicas db 2",
     ),
+    "a renamed database follows a new constraint without its folder": (
+        50,
+        "store folder;rename beside;pin other",
+    ),
 }
 
 

@@ -406,6 +406,22 @@ def test_each_slot_stays_with_the_volume_of_its_name():
 # ---- removed services
 
 
+@pytest.mark.parametrize(
+    ("replicas", "placement"),
+    [(1, constraints("node.id==n2")), (2, None)],
+    ids=["pinned", "scaled"],
+)
+def test_a_renamed_database_keeps_its_folder_whatever_else_changes(replicas, placement):
+    parts = {"image": "postgres", "labels": {NAMESPACE_LABEL: "app"}}
+    cluster = start(with_data(1, FOLDER, **parts))
+    cluster.remove("web")
+    cluster.deploy(with_data(replicas, FOLDER, name="new", placement=placement, **parts))
+    cluster.pass_time(60)
+    assert cluster.home_of("new") == "n1"
+    assert {task.node_id for task in cluster.running("new") if task.slot == 1} <= {"n1"}
+    cluster.check_rest()
+
+
 def test_another_image_under_a_former_name_inherits_no_anonymous_volume():
     cluster = start(with_data(1, ANONYMOUS))
     remove(cluster)
