@@ -278,4 +278,5 @@ def terminal(swarm: Swarm) -> Iterator[Terminal]:
         for module in _CLOCK_USERS:
             patch.setattr(f"swarmd.{module}.time", clock)
         yield user
-    assert (swarm.world.violations, swarm.loop.unhandled) == ([], [])
+    found = [*swarm.world.violations, *swarm.loop.unhandled]
+    assert not found, found

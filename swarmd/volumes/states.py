@@ -16,6 +16,7 @@ from typing import NamedTuple
 
 import msgspec
 
+from swarmd.dispatcher.scheduler.holders import find_visited_home
 from swarmd.model.cluster import from_logical_time
 from swarmd.model.ids import NodeID, TaskID
 from swarmd.model.names import NAMESPACE_LABEL
@@ -72,6 +73,8 @@ class NodeVolume(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     #: the tasks and containers that run with the volume, or else those that mount it
     used_by: tuple[str, ...]
     is_anonymous: bool
+    #: whether the swarm keeps it for a service's data
+    is_kept: bool = False
     #: the time of the last good backup of the slot that uses the volume here, if there is one
     last_backup: str | None
     #: the containers outside the swarm that mount the volume; the engine removes no such volume
@@ -143,6 +146,7 @@ def node_volumes(
                 state=state,
                 used_by=tuple(sorted(set(used_by))),
                 is_anonymous=bool(_ANONYMOUS.fullmatch(volume.name)),
+                is_kept=bool(view.volumes_named(volume.name)),
                 last_backup=backup_times.get((node_id, volume.name)),
                 foreign_containers=tuple(filterfalse(_TASK_CONTAINER.fullmatch, containers)),
                 has_loss=has_loss,
@@ -391,6 +395,8 @@ class _VolumeIndex:
         has_moved = owner in self._services_with_homes and self._has_moved(
             node, volume, service, lambda label: home_service(label) == owner
         )
+        if visited := find_visited_home(self._view, service):
+            has_moved = visited.node is not node and is_old_copy(self._view, node, volume.name)
         return _Reference(service.name, has_moved, owner in map(home_service, self._lost_labels))
 
     def _has_moved(

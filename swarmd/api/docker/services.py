@@ -43,6 +43,7 @@ from swarmd.dispatcher.control.published import (
 )
 from swarmd.dispatcher.control.slots import Cleanliness, SlotKey, key_of
 from swarmd.dispatcher.control.versions import canary_share, last_good, previous
+from swarmd.dispatcher.scheduler.holders import must_stay_apart
 from swarmd.errors import InvalidArgumentError, NotPermittedError, UnclassifiedError
 from swarmd.lib.memo import Memo
 from swarmd.model.containers.task_api import socket_warning
@@ -53,9 +54,9 @@ from swarmd.model.routing.routes import HTTP_PORT, HTTPS_PORT, ROUTE, with_traef
 from swarmd.model.scheduling.autoscale import policy_of, scaled
 from swarmd.model.scheduling.schedule import is_scheduled, schedule_of
 from swarmd.model.service import Service, StoredSpec
-from swarmd.model.settings import autoscaled_hint
+from swarmd.model.settings import STICKY, autoscaled_hint
 from swarmd.model.spec import ServiceSpec
-from swarmd.model.storage.binding import Scope
+from swarmd.model.storage.binding import Scope, bind_spec
 from swarmd.model.storage.homes import describe_lost_protection
 from swarmd.model.storage.volumes import SHARED_HOME
 from swarmd.model.task import TaskState
@@ -216,7 +217,21 @@ def _list_limitations(view: View, old: ServiceSpec | None, new: ServiceSpec) -> 
                     f"{name_nodes(nodes)}, where a service publishes that port: see `swarmd route ls`"
                 )
     is_scaled_up = new.replicas > max(1, old.replicas if old else 0)
-    if is_scaled_up and new.labels.get(SHARED_HOME) and len(view.nodes()) > 1:
+    service = (
+        view.service_named(new.name) if old and is_scaled_up and STICKY not in new.labels else None
+    )
+    binding = view.binding_of(service) if service else None
+    has_data = binding is not None and binding.scope in (Scope.SHARED, Scope.FIRST)
+    if (
+        binding
+        and has_data
+        and (binding.scope is Scope.FIRST or must_stay_apart(bind_spec(new, binding), new.replicas))
+    ):
+        yield (
+            f"only the first replica of {new.name} has its data: the others get volumes of their "
+            "own nodes, which are empty at first"
+        )
+    elif is_scaled_up and (has_data or new.labels.get(SHARED_HOME)) and len(view.nodes()) > 1:
         yield (
             f"all {new.replicas} replicas of {new.name} run on the node that has its data. To spread "
             "them, keep that data on shared storage, such as an NFS volume"
@@ -398,7 +413,9 @@ def _describe_change(
     warnings += _list_socket_warnings(call, stored, new)
     if has_settings:
         warnings += _describe_forward_auth(call, new)
+    if has_settings or new.name in view.bindings():
         warnings += _list_limitations(view, stored, new)
+    if has_settings:
         warnings += describe_bypass(view, stored, new, call.request.query.get("source", ""))
     return warnings
 

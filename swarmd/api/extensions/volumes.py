@@ -215,7 +215,11 @@ class VolumeHandlers:
         if not (is_stack_name and sees_volume(view, request.rights, naming.name)):
             raise BadRequestError(f"give a volume's name that begins with {stack}_{UNNAMED}")
         (anonymous,) = node_volumes(view, {node.id: [Volume(name=naming.volume, driver="local")]})
-        if not anonymous.is_anonymous or anonymous.used_by:
+        if (
+            not anonymous.is_anonymous
+            or set(anonymous.used_by) - {spec.name}
+            or view.mounters(anonymous.name)
+        ):
             raise BadRequestError("give an anonymous volume that no service mounts by its name")
         aside_name = name_kept_copy(naming.name, view.time)
         names = (aside_name,) if naming.is_set_aside else (naming.name, aside_name)

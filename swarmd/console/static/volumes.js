@@ -76,7 +76,7 @@ export function Volumes({ swarm, may }) {
       ({ message }) => ({ measured, failure: `The sizes cannot be shown. ${message}` }),
     ));
   }
-  const volumes = data?.Volumes.filter((one) => withAnonymous || !one.IsAnonymous) ?? [];
+  const volumes = data?.Volumes.filter((one) => withAnonymous || one.IsKept || !one.IsAnonymous) ?? [];
   const operations = (work.data?.Operations ?? [])
     .map((one) => ({ id: one.ID, ...one })).filter((one) => includes(`${one.Title} ${one.Source} ${one.Node}`, search));
   const open = operations.filter((one) => !hasEnded(one)).sort((a, b) => (a.Phase === "queued") - (b.Phase === "queued"));

@@ -25,6 +25,7 @@ from swarmd.dispatcher.scheduler.holders import (
     is_remote,
     list_holders,
     list_sources,
+    must_stay_apart,
     spreads,
 )
 from swarmd.dispatcher.scheduler.local_volumes import count_replicas, is_per_slot
@@ -35,7 +36,6 @@ from swarmd.model.service import Service
 from swarmd.model.settings import home_label, is_sticky, move_after
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.storage.binding import Binding, Scope
-from swarmd.model.storage.databases import keeps_own_files
 from swarmd.model.storage.host_folders import list_folder_mounts
 from swarmd.model.storage.slot_volumes import SlotVolumes
 from swarmd.model.storage.volumes import KEPT_HOME, PROTECTED, SHARED_HOME
@@ -98,8 +98,8 @@ class _Chooser:
         if any(map(is_per_slot, self._data)):
             is_new = self._binding.scope is not Scope.EACH
             return Choice(Scope.EACH, homes=self._locate_slots() if is_new else {})
-        is_database = bool(self._data and keeps_own_files(self._spec))
-        stays_apart = spreads(self._spec, self._replicas) or (is_database and self._replicas > 1)
+        rule = must_stay_apart if self._data else spreads
+        stays_apart = rule(self._spec, self._replicas)
         if not stays_apart and (owner := self._find_other_owner()):
             return Choice(Scope.SHARED, owner)
         if not self._needs_home(stays_apart=stays_apart):

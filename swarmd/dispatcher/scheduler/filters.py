@@ -48,16 +48,18 @@ from swarmd.model.features import FIRST_LEVEL, LEVEL_0_7, SEGMENTS_LEVEL
 from swarmd.model.ids import NetworkID, NodeID, ServiceID, TaskID
 from swarmd.model.node import Node
 from swarmd.model.scheduling.constraints import Term, placement_excess, spread_keys, topology_terms
-from swarmd.model.settings import home_label, priority
+from swarmd.model.settings import STICKY, home_label, priority
 from swarmd.model.spec import Placement, Reservations, ServiceSpec
 from swarmd.model.storage.databases import find_database_volumes
 from swarmd.model.storage.volumes import MIRROR, SHARED_HOME
 from swarmd.model.task import Task
 from swarmd.model.validation.needed_level import feature_level_needed
 from swarmd.store.find import refer_to_node
+from swarmd.store.homes import is_bound
 from swarmd.store.old_copies import find_old_mounts
 from swarmd.store.usage import NodeUsage, reservations
 from swarmd.store.view import NO_TASKS, View
+from swarmd.store.volume_records import list_kept_mounts
 
 NO_PORTS: frozenset[tuple[str, int]] = frozenset()
 
@@ -109,6 +111,7 @@ def pipeline(view: View, task: Task, *, brings_data: bool = False) -> list[Filte
         None if brings_data else _data_node_filter(view, task),
         _home_filter(view, task) or (None if brings_data else _old_copy_filter(view, task)),
         None if brings_data else _old_mount_filter(view, task),
+        None if brings_data else _given_up_copy_filter(view, task),
         None if brings_data else _old_folder_filter(view, task),
         None if brings_data else _server_filter(view, task),
         _ready_filter(view),
@@ -319,6 +322,32 @@ def _old_mount_filter(view: View, task: Task) -> Filter | None:
                 names[candidate.node.id], candidate.node, refer_to_node(view, candidate.node)
             )
         ),
+    )
+
+
+def _given_up_copy_filter(view: View, task: Task) -> Filter | None:
+    """Keep a task without a home from writing to a copy that a user has given up for another.
+
+    No label marks such a copy as old, so that the user can return to it.
+    """
+    service = view.service(task.service_id)
+    mounts = list_kept_mounts(view.spec_of(task))
+    if not (mounts and service) or is_bound(view, service, task.slot):
+        return None
+    names = {
+        node.id: record.name
+        for mount in mounts
+        for record in view.volumes_named(mount.source)
+        for copy in record.copies
+        if (node := view.node(copy.node_id)) and record.name not in node.old_copies
+        if record.requested_node != node.id
+    }
+    if not names or view.spec(service).labels.get(STICKY) == "no":
+        return None
+    return Filter(
+        passes=lambda candidate: candidate.node.id not in names,
+        explain=lambda count: f"an old copy of its volume is on {_format_nodes(count)}",
+        tell=lambda candidate: refusals.given_up_copy(names[candidate.node.id]),
     )
 
 

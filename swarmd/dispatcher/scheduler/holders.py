@@ -84,6 +84,11 @@ def spreads(spec: ServiceSpec, replicas: int) -> bool:
     )
 
 
+def must_stay_apart(spec: ServiceSpec, replicas: int) -> bool:
+    """Whether so many replicas of a service with data must not share it on one node."""
+    return spreads(spec, replicas) or (replicas > 1 and keeps_own_files(spec))
+
+
 def is_remote(view: View, name: str, node: Node | None) -> bool:
     """Whether the volume has a driver or options on this node or, without one, on any."""
     nodes = {other.id for other in view.nodes_marked(with_remote_volume(name))}

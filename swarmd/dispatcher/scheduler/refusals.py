@@ -119,6 +119,13 @@ def old_volume(command: str) -> Refusal:
     return Refusal(text="has an old copy of a volume that the task writes to", gaps=(gap,))
 
 
+def given_up_copy(name: str) -> Refusal:
+    """Return the refusal of a node whose volume has writes that a user has given up."""
+    change = f"delete that copy with `swarmd volume rm`, or label the service {STICKY}=no"
+    gap = Gap("volume", "no old copy", "old copy", change, _DATA_RISK_COST)
+    return Refusal(text=f"has an old copy of volume {name}", gaps=(gap,))
+
+
 def old_folder() -> Refusal:
     """Return the refusal of a node in whose folder the first replica has left an old copy."""
     change = f"label the service {STICKY}=no, if its replicas may start on any files"

@@ -273,7 +273,8 @@ def find_other_server(view: View, task: Task, node_id: NodeID) -> str:
     Return an empty string if there is none.
     """
     for other in view.tasks_on(node_id).values():
-        if other.id != task.id and other.takes_room:
+        is_own_slot = (other.service_id, other.slot) == (task.service_id, task.slot)
+        if other.id != task.id and other.takes_room and (may_run(view, other) or not is_own_slot):
             spec = view.bound_spec_of(other)
             if share_database_files(view.bound_spec_of(task), spec):
                 specs = (spec, view.bound_spec_of(task))

@@ -239,7 +239,7 @@ def test_dry_runs_change_nothing_and_only_orphans_are_removed(site: Site) -> Non
     assert run(site, listing).split() == ["blog_db", "blog_once", "blog_web"]
 
 
-def test_after_the_advised_up_a_restart_keeps_the_volume_of_the_image(site: Site) -> None:
+def test_a_restart_keeps_the_volume_of_the_image_and_so_does_up(site: Site) -> None:
     engine = site.swarm.first.engine
 
     def find_directory() -> str:
@@ -250,9 +250,23 @@ def test_after_the_advised_up_a_restart_keeps_the_volume_of_the_image(site: Site
     write_project(web={"image": "app:1"})
     run(site, "swarmd stack deploy --detach=false -c compose.yaml blog")
     engine.directories[find_directory()] += ("row",)
-    site.user.follow(site.swarm.first, run(site, "swarmd restart web", 1))
-    run(site, "swarmd restart web")
-    assert "row" in engine.directories[find_directory()]
+    site.user.wait(2)
+    for command in ("swarmd restart web", "swarmd up", "swarmd restart web"):
+        run(site, command)
+        assert "row" in engine.directories[find_directory()]
+
+
+def test_a_kept_volume_of_an_image_is_listed_and_can_be_removed(site: Site) -> None:
+    engine = site.swarm.first.engine
+    engine.registry.volumes = {"app:1": ("/v",)}
+    run(site, "swarmd service create -d --name app app:1")
+    site.user.wait(5)
+    (name,) = (name for name, volume in engine.volumes.items() if volume.target)
+    run(site, "swarmd service rm app")
+    site.user.wait(20)
+    assert name in run(site, "swarmd volume ls --orphans")
+    run(site, f"swarmd volume rm --force {name}")
+    assert name not in engine.volumes
 
 
 def test_short_names_reach_slots_and_containers(

@@ -134,7 +134,8 @@ def test_data_moves_with_a_drain_and_before_a_reboot_under_older_managers(site: 
 
 
 def test_a_plan_that_leaves_a_volume_behind_says_how_to_keep_it(site: Site) -> None:
-    first, _, _ = site.form(managers=1, flags="--constraint node.hostname==h2")
+    flags = "--label swarmd.sticky=no --constraint node.hostname==h2"
+    first, _, _ = site.form(managers=1, flags=flags)
     site.user.ok(first, "swarmd node update --label-rm swarmd.home.db.1 h2")
     site.user.ok(first, "swarmd service update -d --constraint-rm node.hostname==h2 db")
     site.check(first, managers=1)

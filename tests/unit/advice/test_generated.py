@@ -167,10 +167,10 @@ def test_no_volume_is_backed_up_before_its_password(blog: Blog, monkeypatch) -> 
     save = SimArchive.save
     is_full = True
 
-    async def record(archive, repository, content, progress, *, host, tags):
+    async def record(archive, repository, content, progress, *, host, **options):
         if is_full and host == "swarm":
             raise PreconditionError("no room")
-        snapshot = await save(archive, repository, content, progress, host=host, tags=tags)
+        snapshot = await save(archive, repository, content, progress, host=host, **options)
         saved.append((host, content))
         return snapshot
 

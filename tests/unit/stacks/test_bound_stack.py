@@ -42,3 +42,13 @@ def test_it_goes_when_its_stack_expires(shop):
     shop.wait(30)
     assert not any(host.engine.volumes for host in shop.swarm.world.machines)
     assert not shop.view.bindings()
+
+
+@pytest.mark.parametrize(
+    ("image", "notice"), [("db:1", "all 2 replicas"), ("consul", "only the first")]
+)
+def test_scaling_up_says_what_becomes_of_the_data(shop, image, notice):
+    shop.ok(f"service create -d --no-resolve-image --name db --mount src=data,dst=/v {image}")
+    shop.wait(20)
+    ran = shop("service scale -d db=2")
+    assert notice in ran.out + ran.err

@@ -347,6 +347,7 @@ def test_the_copy_outlasts_its_swarm(story: MirrorStory) -> None:
 
 def test_a_recovered_swarm_still_knows_the_copy(story: MirrorStory) -> None:
     story.await_copy(story.other)
+    story.run(f"{UPDATE} --constraint-rm node.role==worker --constraint-add node.hostname!=h1 db")
     story.run("swarmd node promote h2")
     story.user.wait(30)
     story.world.kill(story.home, power=True)

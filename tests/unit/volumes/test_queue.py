@@ -35,9 +35,9 @@ def test_a_hanging_dump_holds_another_service_up_only_briefly(
     scene = Scene()
     save = SimArchive.save
 
-    async def hang(archive: SimArchive, *args: object, host: str, tags: list[str]) -> object:
+    async def hang(archive: SimArchive, *args: object, host: str, **options: object) -> object:
         await asyncio.sleep(1e9 if host == "db.1" else 0)
-        return await save(archive, *args, host=host, tags=tags)
+        return await save(archive, *args, host=host, **options)
 
     async def story() -> None:
         await scene.set_node(scene.home, Labels={home_label(n, 1): "yes" for n in ("db", "shop")})

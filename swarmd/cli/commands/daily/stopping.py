@@ -193,7 +193,7 @@ def _check_stop(target: Target, services: Sequence[Json], flags: Mapping[str, An
 
 def _check_anonymous(target: Target, services: Sequence[Json], volumes: Sequence[Json]) -> None:
     """Raise PreconditionError if a service uses an anonymous volume, which a new task would lose."""
-    anonymous = (volume for volume in volumes if volume["IsAnonymous"])
+    anonymous = (volume for volume in volumes if volume["IsAnonymous"] and not volume.get("IsKept"))
     service_names_with_data = {
         task.partition(".")[0] for volume in anonymous for task in volume["UsedBy"]
     }

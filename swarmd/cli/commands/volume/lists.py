@@ -55,7 +55,7 @@ _LEFT_OVER = ("orphan", "old copy")
 
 
 @command("ls")
-@switch("-a", "--all", "is_all", text="Also list anonymous volumes")
+@switch("-a", "--all", "is_all", text="Also list the anonymous volumes that hold no data")
 @switch("--orphans", text="List only orphans and old copies")
 @switch("--no-size", text="Do not measure the volumes, which reads all their directories")
 @click.option("--format", "format_", default="", help=FORMAT_HELP)
@@ -67,7 +67,8 @@ def ls(
     volumes = [
         volume
         for volume in listing["Volumes"]
-        if (is_all or not volume["IsAnonymous"]) and (volume["State"] in _LEFT_OVER or not orphans)
+        if is_all or volume.get("IsKept") or not volume["IsAnonymous"]
+        if (volume["State"] in _LEFT_OVER or not orphans)
     ]
     volumes.sort(key=lambda volume: (natural_key(volume["Name"]), natural_key(volume["Hostname"])))
     _print([_make_volume_row(volume) for volume in volumes], _VOLUME_HEADINGS, format_)

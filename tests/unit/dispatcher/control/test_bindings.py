@@ -14,8 +14,10 @@ from swarmd.model.node import NodeState
 from swarmd.model.service import UpdateState
 from swarmd.model.settings import MIN_RUNNING, STICKY, TWO_WRITERS, home_label
 from swarmd.model.spec import Driver, Placement, ReplicatedJob, ServiceMode, VolumeOptions
+from swarmd.model.storage.volume_record import Copy
 from swarmd.model.storage.volumes import KEPT_HOME, SHARED_HOME
 from swarmd.model.task import TaskState, WrittenMount
+from swarmd.store.entry import PutVolume
 from swarmd.volumes.slots import bound_slots
 from tests.unit.dispatcher.cluster import constraints
 from tests.unit.dispatcher.control.helpers.data import (
@@ -386,6 +388,15 @@ def test_a_further_server_does_not_start_in_the_folder_that_the_first_has_left(n
     assert cluster.nodes_of(name) == ["n2"]
     assert "an old copy of its folder is on 1 node" in cluster.waiting(name)[0]
     cluster.check_rest()
+
+
+def test_a_further_replica_does_not_start_on_a_copy_that_was_given_up():
+    cluster = start(with_data(image="postgres"))
+    (record,) = cluster.tables.volumes().values()
+    cluster.commit(PutVolume(record=replace(record, copies=(Copy(node_id="n2", generation=1),))))
+    cluster.deploy(with_data(3, image="postgres"))
+    cluster.settle()
+    assert cluster.nodes_of() == ["n1", "n3"]
 
 
 def test_replicas_that_began_with_a_volume_each_get_them_back():
