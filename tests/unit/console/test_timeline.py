@@ -92,11 +92,17 @@ async def test_a_rollback_names_its_target(
     assert row["rollbackTarget"] == target
 
 
-async def test_a_drain_says_which_services_go_down(daemon: Daemon, page: Page) -> None:
+@pytest.mark.parametrize("can_move", [False, True])
+async def test_a_drain_says_which_services_go_down(
+    daemon: Daemon, page: Page, can_move: bool
+) -> None:
     await backed_up(daemon.api)
     await create_web(daemon)
-    await daemon.cluster.commit(PutNode(record=worker("n2")))
+    other = worker("n2")
+    if not can_move:  # no data moves to an older node by itself
+        other = replace(other, description=replace(other.description, feature_level=11))
+    await daemon.cluster.commit(PutNode(record=other))
     drain = {"action": "availability", "id": "n1", "availability": "drain"}
     differences = (await page.ok("/api/actions/plan", drain))["differences"]
     found = {difference["Name"]: difference["GoesDown"] for difference in differences}
-    assert found == {"host-n1": False, "db": True, "web": False}
+    assert found == {"host-n1": False, "db": not can_move, "web": False}

@@ -354,6 +354,7 @@ def test_a_recovered_swarm_still_knows_the_copy(story: MirrorStory) -> None:
     story.user.wait(300)
     story.run("swarmd swarm init --force-new-cluster")
     story.check_waits(120, "restore db.1 from its mirror")
+    story.scene._checkers.look()  # the recovered manager has a new store
     story.run("swarmd volume restore --lost")
     assert story.await_hosts() == [story.other]
     assert story.scene.writes(story.other)[: len(story.saved)] == story.saved
