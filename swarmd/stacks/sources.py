@@ -12,7 +12,6 @@ from swarmd.model.deployment.project import Source, is_compose
 from swarmd.model.deployment.stack import StackRevision
 from swarmd.model.names import APP_RECORD_LABEL, NAMESPACE_LABEL
 from swarmd.model.spec import ServiceSpec
-from swarmd.model.storage.protection import is_protected
 from swarmd.stacks.branches import list_followed
 from swarmd.stacks.content import ROLLBACK, revisions
 from swarmd.store.stacks import content_at
@@ -88,7 +87,7 @@ def describe_bypass(view: View, old: ServiceSpec, new: ServiceSpec, source: str)
         return
     stack = old.labels.get(NAMESPACE_LABEL, "")
     if not is_compose(new):
-        example = "its uploaded files" if is_protected(new.labels) else "the volumes of its image"
+        example = "the volumes of its image" if new.mode.kind.is_per_node else "its uploaded files"
         yield (
             f"{new.name} was deployed by `swarmd up`, and now loses what that had added, such as "
             f"{example}. To undo this, run `swarmd stack rollback {stack}` before any other change. "

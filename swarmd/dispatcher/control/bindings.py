@@ -27,10 +27,15 @@ from swarmd.model.settings import home_label, is_sticky
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.storage import volume_record
 from swarmd.model.storage.binding import Binding, Scope
-from swarmd.model.storage.volumes import SHARED_HOME
+from swarmd.model.storage.volumes import SHARED_HOME, UNNAMED
 from swarmd.model.storage.writers import normalise_source
-from swarmd.model.storage.written import find_mount, keeps_anonymous_volume, may_be_bound
-from swarmd.model.task import Task, TaskState
+from swarmd.model.storage.written import (
+    find_mount,
+    is_anonymous,
+    keeps_anonymous_volume,
+    may_be_bound,
+)
+from swarmd.model.task import Task, TaskState, WrittenMount
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, Delete, Kind, PutBinding, PutNode, PutTask, level_of
 from swarmd.store.homes import homes_of
@@ -40,6 +45,7 @@ from swarmd.store.volume_records import find_record_on, store_record
 
 #: The bindings of this many removed services are kept.
 MAX_REMOVED = 1000
+_MOUNTS = attrgetter("spec.mounts")
 _WRITTEN = attrgetter("status.written")
 
 
@@ -47,8 +53,8 @@ def bind_data(view: View, service: Service, now: Timestamp) -> Iterator[Change]:
     """Update the service's binding.  The caller must apply each change before it asks for the next."""
     stored = view.bindings().get(service.name)
     tasks = view.tasks_of(service.id).values()
-    spec = view.spec(service)
-    if not (stored or spec.mounts or any(map(_WRITTEN, tasks))):
+    was_mounted = any(map(_MOUNTS, view.specs_of(service.id).values()))
+    if not (stored or was_mounted or any(map(_WRITTEN, tasks))):
         return
     if level_of(view.cluster) >= LEVEL_0_7:
         reason = Reason(Cause.HOME_BOUND, service.name)
@@ -63,7 +69,7 @@ def _bind(view: View, service: Service, stored: Binding | None, now: Timestamp) 
         new = _add_writes(view, service, old)
         choice = choose_binding(view, service, new)
     else:
-        new = replace(unbound, image_volumes=old.image_volumes) if is_compose(spec) else unbound
+        new = unbound
         choice = Choice()
     new = _add_folder_node(view, replace(new, scope=choice.scope, owner=choice.owner), choice)
     if new == (stored or unbound) and not choice.homes:
@@ -106,7 +112,8 @@ def _add_writes(view: View, service: Service, binding: Binding) -> Binding:
     """Return the binding with what the nodes have reported as written."""
     spec = view.spec(service)
     folders = set(binding.folders)
-    volumes = {mount.target: mount for mount in binding.image_volumes}
+    kept = (*binding.image_volumes, *_list_named_by_up(view, service))
+    volumes = {mount.target: mount for mount in kept}
     has_one_copy = count_replicas(view, service) <= 1 or binding.scope is Scope.SHARED
     for task in _list_last_runs(view, service):
         task_spec = view.spec_of(task)
@@ -125,6 +132,17 @@ def _add_writes(view: View, service: Service, binding: Binding) -> Binding:
         image_volumes=tuple(volumes.values()),
         image=image,
     )
+
+
+def _list_named_by_up(view: View, service: Service) -> Iterator[WrittenMount]:
+    """Yield the image's volumes that `swarmd up` had named, and a stack file has dropped since."""
+    spec = view.spec(service)
+    prefix = f"{spec.labels.get(NAMESPACE_LABEL)}_{UNNAMED}"
+    versions = (stored.spec for _, stored in sorted(view.specs_of(service.id).items()))
+    for mount in (mount for former in versions if is_compose(former) for mount in former.mounts):
+        target = posixpath.normpath(mount.target)
+        if mount.source.startswith(prefix) and is_anonymous(spec, target):
+            yield WrittenMount(target=target, volume=mount.source)
 
 
 def _add_folder_node(view: View, binding: Binding, choice: Choice) -> Binding:

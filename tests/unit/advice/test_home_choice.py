@@ -8,9 +8,9 @@ from swarmd.api.extensions import _homes, projects
 from swarmd.client.http import Client
 from swarmd.compose.project import _old_managers
 from swarmd.deploy import facts
-from swarmd.model.features import HOME_CHOICE_LEVEL
 from swarmd.model.node import Node
 from swarmd.model.settings import home_label
+from swarmd.store.entry import FEATURE_LEVEL
 from swarmd.volumes.report import VolumeReports
 from tests.advice import find_commands
 from tests.unit.advice.conftest import DATA, ROW, Site
@@ -45,7 +45,7 @@ def hide_labels(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def make_managers_old(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(facts, "HOME_CHOICE_LEVEL", HOME_CHOICE_LEVEL + 1)
+    monkeypatch.setattr(facts, "HOME_CHOICE_LEVEL", FEATURE_LEVEL + 1)
     monkeypatch.setattr(projects, "find_places", lambda *_: None)
     monkeypatch.setattr(_homes, "choose_homes", pytest.fail)
 

@@ -178,8 +178,10 @@ def test_the_anonymous_volumes_of_deployed_tasks_are_adopted(site: Site) -> None
     assert read_rows(site, *services) == rows
     write(**services, edge=START_FIRST)
     run(site, DEPLOY)
+    replicated = {task: lines for task, lines in rows.items() if "agent" not in str(task)}
+    assert read_rows(site, "db", "web") == replicated
     write(**services, edge=START_FIRST | {"command": "new"})
-    assert run(site, UP).count("-before-TIME") == 6
+    assert run(site, UP).count("-before-TIME") == 3
     assert read_rows(site, *services) == rows
 
 

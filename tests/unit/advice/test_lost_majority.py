@@ -62,11 +62,12 @@ def test_no_firewall_is_blamed_for_a_host_that_is_silent_since_the_recovery(site
 
 def test_a_recovery_says_that_lost_data_needs_a_restore(site: Site) -> None:
     first, second, third = form_with_failover(site)
-    lost_id = second.node_id
+    lost_ids = (second.node_id, third.node_id)
     lose_majority(site, second, third)
     plan = site.user.ok(first, "swarmd recover --yes")
     assert "unless their data is there" in plan
-    site.wait_until_down(first, lost_id)
+    for node_id in lost_ids:
+        site.wait_until_down(first, node_id)
     status = site.user.run(first, find_commands(plan)[0]).out
     assert "db.1 does not fail over: the swarm was restored or recovered" in status
     site.user.ok(first, next(line for line in find_commands(status) if "volume restore" in line))

@@ -218,7 +218,7 @@ def test_a_volume_that_a_task_already_writes_to_is_no_old_copy(site: Site, flags
 
 def test_a_service_that_is_not_sticky_writes_to_an_old_copy_only_if_asked(site: Site) -> None:
     move_and_write(site, "blog_db")
-    run(site, f"{CREATE} --name plain --constraint node.hostname==h2 busybox")
+    run(site, f"{CREATE} --name plain -l swarmd.sticky=no --constraint node.hostname==h2 busybox")
     assert list_hosts(site) == ["h3"]
     run(site, f"{CREATE},readonly --name reader --constraint node.hostname==h2 busybox")
     assert list_hosts(site) == ["h2", "h3"]

@@ -3,6 +3,7 @@
 import importlib
 import json
 import re
+from itertools import pairwise
 from pathlib import Path
 
 import click
@@ -102,7 +103,10 @@ def list_risks(text: str) -> list[str]:
 
 def check_progress(text: str) -> None:
     rows = re.findall(r"^\w+  +\S.*", text, re.MULTILINE)
-    assert len(rows) == len(set(rows)) > 0, text
+    assert rows, text
+    for name in {row.split()[0] for row in rows}:
+        own = [row for row in rows if row.split()[0] == name]
+        assert all(row != before for before, row in pairwise(own)), text
 
 
 @pytest.fixture

@@ -10,7 +10,6 @@ import pytest
 from swarmd.api.message import Request
 from swarmd.api.writes.saves import advance_saves
 from swarmd.model.deployment.rollout import SAVE_BEFORE_RELEASE
-from swarmd.model.features import REDO_LEVEL
 from swarmd.model.names import APP_RECORD_LABEL, NAMESPACE_LABEL
 from swarmd.model.storage.saves import KEPT_SAVES, StackData, UndoState
 from swarmd.model.storage.volumes import PROTECTED
@@ -21,6 +20,7 @@ from swarmd.sim.workloads.client import Client
 from swarmd.sim.workloads.data import set_up_backups
 from swarmd.sim.world import Machine
 from swarmd.stacks.content import forked
+from swarmd.store.entry import FEATURE_LEVEL
 from swarmd.store.saves import find_data, list_restorable
 from swarmd.volumes.lookups import homes_of
 from tests.advice import find_commands, terminal
@@ -197,7 +197,7 @@ def test_a_repeated_undo_brings_no_release_back_and_hides_no_rows(blog: Blog) ->
 
 
 def test_beside_an_older_manager_an_undo_stores_nothing_new(blog: Blog, monkeypatch) -> None:
-    monkeypatch.setattr("swarmd.api.writes.undo.REDO_LEVEL", REDO_LEVEL + 1)
+    monkeypatch.setattr("swarmd.api.writes.undo.REDO_LEVEL", FEATURE_LEVEL + 1)
     blog.release(2)
     blog.release(3)
     assert not find_commands(blog.run(f"{UNDO} -y blog 1"))
