@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from swarmd.client.http import Client
+from swarmd.client.http import Client, path
 from swarmd.compose.project.adoption import find_namesakes
 from swarmd.deploy.facts import fetch_project
 from swarmd.deploy.pipeline import ProjectPlan
@@ -18,7 +18,9 @@ def check_not_renamed(client: Client, plan: ProjectPlan) -> ProjectPlan:
         return plan
     for stack, copies in find_namesakes(plan.specs, plan.data.swarm).items():
         is_down = all(copy["State"] == "orphan" for copy in copies)
-        if is_down or _has_lost_its_folder(client, stack, plan):
+        if (is_down and _had_services(client, stack, plan)) or _has_lost_its_folder(
+            client, stack, plan
+        ):
             names = ", ".join(dict.fromkeys(copy["Name"] for copy in copies))
             raise PreconditionError(
                 f"{project.name} would start empty, but may be the project {stack} in a renamed "
@@ -35,6 +37,20 @@ def check_not_renamed(client: Client, plan: ProjectPlan) -> ProjectPlan:
                 ),
             )
     return plan
+
+
+def _had_services(client: Client, stack: str, plan: ProjectPlan) -> bool:
+    """Whether the stack last had all of the plan's services, or has no revision that would tell.
+
+    Many projects that have nothing else in common call a volume `data`.
+    """
+    target = path("swarmd", "stacks", stack, "revisions")
+    numbers = [one["Number"] for one in client.find(target) or () if not one.get("IsEmpty")]
+    if not numbers:
+        return True
+    objects = client.get(f"{target}/{numbers[-1]}")["Objects"]
+    had = {one["Name"] for one in objects if one["Kind"] == "service"}
+    return all(stack + name.removeprefix(plan.project.name) in had for name in plan.specs.services)
 
 
 def _has_lost_its_folder(client: Client, stack: str, plan: ProjectPlan) -> bool:

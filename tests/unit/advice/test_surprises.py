@@ -40,12 +40,14 @@ def read_status(site: Site) -> str:
     return site.user.run(site.swarm.first, "swarmd status").out.partition("Last changes")[0]
 
 
-def deploy_in(site: Site, monkeypatch: pytest.MonkeyPatch, name: str, text: str = SHOP) -> None:
+def deploy_in(
+    site: Site, monkeypatch: pytest.MonkeyPatch, name: str, text: str = SHOP, flags: str = ""
+) -> None:
     folder = site.folder / name
     folder.mkdir()
     (folder / "compose.yaml").write_text(text)
     monkeypatch.chdir(folder)
-    run(site, UP)
+    run(site, f"{UP} {flags}")
 
 
 @pytest.fixture
@@ -54,7 +56,7 @@ def renamed(site: Site, monkeypatch: pytest.MonkeyPatch) -> Site:
     site.swarm.first.engine.directories[volume_path("shop_orders")] += (ROW,)
     run(site, "swarmd down")
     assert FINE in read_status(site)
-    deploy_in(site, monkeypatch, "corner")
+    deploy_in(site, monkeypatch, "corner", flags="-p corner")  # the user overrules the refusal
     return site
 
 

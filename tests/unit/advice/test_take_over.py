@@ -309,7 +309,7 @@ def _report_volumes(blog: Blog, monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.usefixtures("_report_volumes")
-def test_a_task_that_has_left_no_trace_keeps_its_data(blog: Blog) -> None:
+def test_a_task_that_has_ended_keeps_its_data_even_without_a_history(blog: Blog) -> None:
     def crash_and_fail() -> None:
         def list_running() -> list[str]:
             return [c.id for c in blog.engine.containers.values() if c.status == "running"]
@@ -317,7 +317,7 @@ def test_a_task_that_has_left_no_trace_keeps_its_data(blog: Blog) -> None:
         blog.user.wait_until(list_running)
         (container_id,) = list_running()
         blog.engine.exited(container_id, 1)
-        blog.user.wait_until(lambda: container_id not in blog.engine.containers)
+        blog.user.wait(20)
         raise PreconditionError("the deployment has failed")
 
     blog.engine.missed_events = 0
