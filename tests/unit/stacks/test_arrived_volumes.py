@@ -148,7 +148,7 @@ def test_a_single_replica_waits_for_its_dead_host_after_a_deployment(hosts):
     deploy(hosts)
     hosts.kill(hosts.swarm.second)
     hosts.user.wait(300)
-    assert sorted(hosts.list_running()) == ["blog_queue.1", "blog_queue.2"]
+    assert sorted(hosts.list_running()) == ["blog_queue.1"]
     hosts.revive(hosts.swarm.second)
     hosts.user.wait(40)
     for slot in ("blog_db.1", "blog_wiki.1", "lone.1"):

@@ -200,7 +200,7 @@ def test_a_restore_suspends_the_ttl_until_it_is_given_again(shop: Shop) -> None:
     backup = run(taken(swarm.second))
     shop.ok("stack ttl shop none")
     run(empty(swarm, swarm.second))
-    run(bring_back(swarm.second, backup))
+    run(bring_back(swarm.second, backup, force=True))
     shop.wait(20)
     assert "suspended since a restore" in up(shop)
     shop.wait(40)
