@@ -101,7 +101,11 @@ def await_sealed_talk(swarm: RealSwarm, machine: Machine) -> None:
 
 def containers(machine: Machine) -> str:
     """Ids and processes of those that run."""
-    return machine.run("sh", "-c", "docker inspect -f '{{.Id}} {{.State.Pid}}' $(docker ps -q)")
+    return machine.run(
+        "sh",
+        "-c",
+        "docker inspect -f '{{.Id}} {{.State.Pid}}' $(docker ps -qf label=com.docker.swarm.task)",
+    )
 
 
 @contextmanager

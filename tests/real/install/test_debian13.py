@@ -96,10 +96,11 @@ def read_ssh_greeting(office, host):
 
 
 def upgrade(site, load):
-    containers = [host.run("docker", "ps", "--quiet") for host in site.hosts]
+    tasks = ("docker", "ps", "--quiet", "--filter=label=com.docker.swarm.task")
+    containers = [host.run(*tasks) for host in site.hosts]
     said = site.swarmd("node", "upgrade", "--all", "--package", site.install_command(newest()))
     assert said.count(f"runs swarmd {__version__}") == 3
-    assert [host.run("docker", "ps", "--quiet") for host in site.hosts] == containers
+    assert [host.run(*tasks) for host in site.hosts] == containers
     assert_no_order_failed(site, load)
 
 
