@@ -1,8 +1,9 @@
 """Refuses to start a project on empty volumes just because its folder has got another name."""
 
 from pathlib import Path
+from typing import cast
 
-from swarmd.client.http import Client, path
+from swarmd.client.http import Client, Json, path
 from swarmd.compose.project.adoption import find_namesakes
 from swarmd.deploy.facts import fetch_project
 from swarmd.deploy.pipeline import ProjectPlan
@@ -45,7 +46,8 @@ def _had_services(client: Client, stack: str, plan: ProjectPlan) -> bool:
     Many projects that have nothing else in common call a volume `data`.
     """
     target = path("swarmd", "stacks", stack, "revisions")
-    numbers = [one["Number"] for one in client.find(target) or () if not one.get("IsEmpty")]
+    revisions = cast("list[Json]", client.find(target) or [])
+    numbers = [one["Number"] for one in revisions if not one.get("IsEmpty")]
     if not numbers:
         return True
     objects = client.get(f"{target}/{numbers[-1]}")["Objects"]

@@ -205,7 +205,7 @@ def test_a_partition_stops_traffic_to_the_task_and_restarts_nothing(story: Story
     story.swarm.cut_off(story.home)
     story.user.wait(5)
     story.check_paths(set(), 60)
-    assert "db has 0 of 1 replicas: db.1 waits for the node with" in story.read_problems()
+    assert "db has 0 of 1 replicas: db.1 waits for h2" in story.read_problems()
     assert story.read_replicas() == "0/1"
     listed = story.run(
         "swarmd service ps --filter desired-state=running --format {{.CurrentState}} db"
