@@ -121,7 +121,7 @@ def old_volume(command: str) -> Refusal:
 
 def given_up_copy(name: str) -> Refusal:
     """Return the refusal of a node whose volume has writes that a user has given up."""
-    change = f"delete that copy with `swarmd volume rm`, or label the service {STICKY}=no"
+    change = f"delete that copy, which `swarmd volume ls` shows, or label the service {STICKY}=no"
     gap = Gap("volume", "no old copy", "old copy", change, _DATA_RISK_COST)
     return Refusal(text=f"has an old copy of volume {name}", gaps=(gap,))
 
