@@ -6,7 +6,6 @@ in the smallest file that Linux executes.
 
 import io
 import struct
-import tarfile
 from typing import NamedTuple
 
 #: Where the image has the program.
@@ -86,6 +85,8 @@ def build_program(architecture: str) -> bytes:
 
 def build_archive(architecture: str) -> bytes:
     """Return the image's files as a tar archive.  It is empty if there is no program."""
+    import tarfile  # noqa: PLC0415 - an idle worker does without it
+
     content = io.BytesIO()
     with tarfile.open(fileobj=content, mode="w") as archive:
         if exists_for(architecture):
