@@ -90,7 +90,7 @@ def _meet_at_one_home(volume: str, specs: Collection[api.ServiceSpec]) -> bool:
     """Whether a single replica binds the volume, and nothing keeps the other services from its node."""
     has_single_writer = any(
         spec["Mode"].get("Replicated", {"Replicas": 0}).get("Replicas", 1) == 1
-        and any(one.name == volume and one.keeps_data for one in volumes(spec))
+        and any(mounted.name == volume and mounted.keeps_data for mounted in volumes(spec))
         for spec in specs
     )
     choices = [spec["Labels"][STICKY] for spec in specs if STICKY in spec["Labels"]]

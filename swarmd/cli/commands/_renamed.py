@@ -47,7 +47,7 @@ def _had_services(client: Client, stack: str, plan: ProjectPlan) -> bool:
     """
     target = path("swarmd", "stacks", stack, "revisions")
     revisions = cast("list[Json]", client.find(target) or [])
-    numbers = [one["Number"] for one in revisions if not one.get("IsEmpty")]
+    numbers = [revision["Number"] for revision in revisions if not revision.get("IsEmpty")]
     if not numbers:
         return True
     objects = client.get(f"{target}/{numbers[-1]}")["Objects"]

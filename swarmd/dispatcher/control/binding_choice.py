@@ -122,7 +122,7 @@ class _Chooser:
         mounted = {normalise_source(mount.source) for spec in self._specs for mount in spec.mounts}
         # After a change of its path, a folder may still have the data, or be a typo.
         has_folder = any(source.startswith("/") for source in self._sources)
-        folders = {one for one in self._binding.folders if has_folder or one in mounted}
+        folders = {folder for folder in self._binding.folders if has_folder or folder in mounted}
         local = {name for name in volumes if not is_remote(self._view, name, node)}
         return local | folders or self._left_folders
 

@@ -253,7 +253,9 @@ def _is_misplaced(view: View, service: Service, task: Task, old: Binding) -> boo
     if not new.binds(task.slot):
         # It was the one replica, and leaves the data to the slot that keeps it from now on.
         others = view.tasks_of(service.id).values()
-        is_first_placed = any(one.slot == 1 and one.is_active and one.node_id for one in others)
+        is_first_placed = any(
+            other.slot == 1 and other.is_active and other.node_id for other in others
+        )
         return old.scope is Scope.SHARED and not is_first_placed
     nodes = homes(view, task)
     is_away = bool(nodes) and view.node(task.node_id) not in nodes
