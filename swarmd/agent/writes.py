@@ -34,14 +34,17 @@ log = logging.getLogger(__name__)
 #: A new task is searched at the first interval, which doubles up to the last.
 _FIRST_INTERVAL_S: Seconds = 0.5
 _LAST_INTERVAL_S: Seconds = 10.0
-#: The pause is at least so many times as long as the search, which large folders slow down.
-_PAUSE_FACTOR = 50
-#: A search that delays the report of a task's end for longer counts as having found a write.
+#: A container with large folders rests so many times as long as its search has taken.
+_REST_FACTOR = 50
+_LONGEST_REST_S: Seconds = 300.0
+#: The search after a task's end delays the report of that end by at most so long.
 _LAST_SEARCH_S: Seconds = 10.0
 
 
-def _list_watched(local: Local, container: Container) -> Iterator[tuple[ContainerMount, bool]]:
-    """Yield each mount that may come to hold the task's data, and whether it is anonymous."""
+def _list_watched(
+    local: Local, container: Container
+) -> Iterator[tuple[ContainerMount, WrittenMount]]:
+    """Yield each mount that may come to hold the task's data, with the report of a write to it."""
     if not (container.mounts and may_be_bound(local.spec)):
         return
     spec = with_image_volumes(local.spec, local.task.image_volumes)
@@ -51,9 +54,14 @@ def _list_watched(local: Local, container: Container) -> Iterator[tuple[Containe
             continue
         if not is_anonymous(spec, mount.target):
             if holds_data(mount.volume or mount.path):
-                yield mount, False
+                yield mount, WrittenMount(target=mount.target)
         elif ANONYMOUS.fullmatch(mount.volume) and keeps_anonymous_volume(spec, mount.target):
-            yield mount, True
+            yield mount, WrittenMount(target=mount.target, volume=mount.volume)
+
+
+def _log_failure(local: Local, mount: ContainerMount, error: Exception) -> None:
+    extra = {"task": local.task.id, "target": mount.target, "reason": repr(error)}
+    log.warning("could not see whether a task has written to a mount", extra=extra)
 
 
 class WriteWatch:
@@ -73,6 +81,8 @@ class WriteWatch:
         #: when each container was asked to start.  Older engines note a start only after the
         #: program's first writes
         self._started_at: dict[str, Timestamp] = {}
+        #: the loop's time before which each container is not searched again
+        self._rests_until: dict[str, Seconds] = {}
         self._is_on = False
         self._wakeup = Bell()
 
@@ -93,7 +103,6 @@ class WriteWatch:
         update: Callable[[TaskID, Callable[[Local], Local]], None],
     ) -> None:
         """Report the writes of running tasks through `update`, until cancelled."""
-        loop = asyncio.get_running_loop()
         interval_s = _FIRST_INTERVAL_S
         while True:
             if await self._wakeup.wait(interval_s):
@@ -102,51 +111,63 @@ class WriteWatch:
             if not self._is_on:
                 interval_s = _LAST_INTERVAL_S
                 continue
-            began_at = loop.time()
             tasks = list_tasks()
             self._forget_others(local.memory.container_id for local in tasks)
             for local in tasks:
-                container = local.container
-                if (
-                    container
-                    and is_alive(container)
-                    and (written := await self._search(local, container))
-                ):
+                if written := await self._search_running(local):
                     update(local.task.id, partial(with_written, written=written))
-            await asyncio.sleep(
-                min(_PAUSE_FACTOR * (loop.time() - began_at), 30 * _LAST_INTERVAL_S)
-            )
             interval_s = min(2 * interval_s, _LAST_INTERVAL_S)
 
     def _forget_others(self, container_ids: Iterable[str]) -> None:
-        kept = self._started_at.keys() & set(container_ids)
-        self._started_at = {container_id: self._started_at[container_id] for container_id in kept}
+        kept = set(container_ids)
+        self._started_at = {key: at for key, at in self._started_at.items() if key in kept}
+        self._rests_until = {key: at for key, at in self._rests_until.items() if key in kept}
+
+    async def _search_running(self, local: Local) -> list[WrittenMount]:
+        """Return what a running task has written to.  A mount that fails is searched again later."""
+        loop = asyncio.get_running_loop()
+        began_at = loop.time()
+        container = local.container
+        if container is None or not is_alive(container):
+            return []
+        if began_at < self._rests_until.get(container.id, began_at):
+            return []
+        written = []
+        for mount, finding in _list_watched(local, container):
+            try:
+                if await self._was_written(container, mount, finding):
+                    written.append(finding)
+            except (SwarmError, OSError) as error:
+                _log_failure(local, mount, error)
+        rest_s = min(_REST_FACTOR * (loop.time() - began_at), _LONGEST_REST_S)
+        self._rests_until[container.id] = loop.time() + rest_s
+        return written
 
     async def search_ended(self, local: Local, container: Container) -> list[WrittenMount]:
-        """Return what a task has written to since the last search, if it has just ended."""
+        """Return what a task has written to since the last search, if it has just ended.
+
+        No search follows this one, so a mount that cannot be searched in time counts as written.
+        """
         if local.state.is_terminal or is_alive(container) or container.status == "created":
             return []
         deadline = asyncio.get_running_loop().time() + _LAST_SEARCH_S
-        return await self._search(local, container, deadline)
-
-    async def _search(
-        self, local: Local, container: Container, deadline: Seconds | None = None
-    ) -> list[WrittenMount]:
-        since = self._started_at.get(container.id, container.started_at)
         written = []
-        for mount, is_unnamed in _list_watched(local, container):
-            finding = WrittenMount(target=mount.target, volume=mount.volume if is_unnamed else "")
+        for mount, finding in _list_watched(local, container):
             try:
                 async with asyncio.timeout_at(deadline):
-                    path = await self._locate(mount, is_unnamed=is_unnamed)
-                    if path and await self._files.was_written(path, since):
+                    if await self._was_written(container, mount, finding):
                         written.append(finding)
-            except TimeoutError:
+            except (SwarmError, OSError) as error:  # a timeout is an OSError
+                _log_failure(local, mount, error)
                 written.append(finding)
-            except (SwarmError, OSError) as error:
-                extra = {"task": local.task.id, "target": mount.target, "reason": str(error)}
-                log.warning("could not see whether a task has written to a mount", extra=extra)
         return written
+
+    async def _was_written(
+        self, container: Container, mount: ContainerMount, finding: WrittenMount
+    ) -> bool:
+        since = self._started_at.get(container.id, container.started_at)
+        path = await self._locate(mount, is_unnamed=bool(finding.volume))
+        return bool(path) and await self._files.was_written(path, since)
 
     async def _locate(self, mount: ContainerMount, *, is_unnamed: bool) -> str:
         """Return the directory to search, or "" if the mount needs no search.

@@ -1,7 +1,10 @@
 """Which mounts a node reports as written, and which anonymous volumes outlast their container."""
 
+import asyncio
+import contextlib
 import os
 import time
+from collections import Counter
 from pathlib import Path
 
 import pytest
@@ -12,12 +15,14 @@ from swarmd.agent.local import Local, Memory, Sighting
 from swarmd.agent.statuses import with_written
 from swarmd.agent.task import Rules, next_step
 from swarmd.agent.writes import WriteWatch
+from swarmd.errors import ProgramError
 from swarmd.model.settings import STICKY
 from swarmd.model.spec import ContainerSpec, Mount
 from swarmd.model.storage.written import select_valid
 from swarmd.model.task import Task, TaskState, TaskStatus, WrittenMount
 from swarmd.ports import Container
 from swarmd.ports.engine import ContainerMount, Volume
+from swarmd.sim.loop import SimLoop
 from swarmd.volumes import volume_files
 from tests.unit.dispatcher.cluster import spec
 
@@ -96,6 +101,44 @@ async def test_a_changed_mount_is_reported_once(local):
 @pytest.mark.parametrize("local", NO_DATA.values(), ids=NO_DATA)
 async def test_other_mounts_are_not_searched(local):
     assert await search(local) == []
+
+
+@pytest.mark.parametrize("error", [TimeoutError(), ProgramError("no find"), PermissionError()])
+async def test_a_last_search_that_fails_counts_as_a_write(error, monkeypatch):
+    async def fail(*_):
+        raise error
+
+    monkeypatch.setattr(Host, "was_written", fail)
+    assert await search(DATA["a folder"]) == [WrittenMount(target="/v")]
+
+
+def test_a_large_folder_does_not_delay_the_search_of_another_task():
+    searches = Counter()
+
+    class Disk:
+        async def was_written(self, path, _since):
+            searches[path] += 1
+            await asyncio.sleep(5 if path == "/srv/large" else 0.01)
+            return False
+
+    def running(path):
+        local = ended((path, "/v"))
+        container = replace(local.container, id=path, status="running")
+        memory = replace(local.memory, container_id=path)
+        return replace(local, memory=memory, sighting=Sighting(container=container))
+
+    async def watch_for(seconds):
+        watch = WriteWatch(Host(), Disk(), None, list)
+        watch.turn_on()
+        tasks = [running("/srv/large"), running("/srv/small")]
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(seconds):
+                await watch.run(lambda: tasks, None)
+
+    with contextlib.closing(SimLoop(1)) as loop:
+        loop.run_until_complete(watch_for(200))
+    assert searches["/srv/large"] == 1
+    assert searches["/srv/small"] >= 20
 
 
 @pytest.mark.parametrize(("replicas", "removed"), [(1, (OTHER,)), (3, None)])
