@@ -31,7 +31,9 @@ from swarmd.dispatcher.scheduler.stateful import (
     find_other_server,
     held_back,
     homes,
+    is_in_same_stack,
     label_of,
+    name_other_server,
     old_copies,
     slot_of,
 )
@@ -446,11 +448,25 @@ def _advise_on_wait(view: View, service: Service, task: Task, now: Timestamp) ->
             return merge_steps((*recovery_steps, add))
         return merge_steps((add, *recovery_steps))
     for home in homes(view, task):
-        # Another task may be running a database server on the same files.
         if server := find_other_server(view, task, home.id):
-            args = ("swarmd", "service", "scale", f"{service.name}=0")
-            return (NextStep(f"leave the files to {server}", args, f"{service.name} stays off"),)
+            return tuple(_advise_on_second_server(view, service, task, server))
     return ()
+
+
+def _advise_on_second_server(
+    view: View, service: Service, task: Task, server: Task
+) -> Iterator[NextStep]:
+    """Yield the steps for a task whose database's files another server has."""
+    former = view.service(server.service_id)
+    if former and former is not service and is_in_same_stack(view, task, server):
+        args = ("swarmd", "service", "scale", f"{former.name}=0")
+        purpose = (
+            f"if {service.name} replaces {former.name}, as after a rename, hand the files over"
+        )
+        yield NextStep(purpose, args, f"{former.name} stops")
+    args = ("swarmd", "service", "scale", f"{service.name}=0")
+    name = name_other_server(view, task, server.node_id)
+    yield NextStep(f"leave the files to {name}", args, f"{service.name} stays off")
 
 
 def _advise_on_surplus(view: View, service: Service, task: Task) -> Sequence[NextStep]:

@@ -37,6 +37,7 @@ from swarmd.dispatcher.scheduler.stateful import (
     is_restorable,
     label_of,
     list_eligible_homes,
+    name_other_server,
     old_copies,
     slot_of,
 )
@@ -394,7 +395,7 @@ def _server_filter(view: View, task: Task) -> Filter | None:
         ),
         explain=lambda count: f"another server has its database's files on {_format_nodes(count)}",
         tell=lambda candidate: refusals.second_server(
-            find_other_server(view, task, candidate.node.id)
+            name_other_server(view, task, candidate.node.id)
         ),
         on_placed=lambda node: used_node_ids.add(node.id),
     )

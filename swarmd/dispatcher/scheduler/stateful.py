@@ -267,20 +267,34 @@ def _find_handed_over_data(view: View, old: Task, new: Task) -> str:
     return find_written_data(former, spec)
 
 
-def find_other_server(view: View, task: Task, node_id: NodeID) -> str:
-    """Name the task on the node that runs a database server on the files that `task` would use.
-
-    Return an empty string if there is none.
-    """
+def find_other_server(view: View, task: Task, node_id: NodeID) -> Task | None:
+    """Return the task on the node that runs a database server on the files that `task` would use."""
     for other in view.tasks_on(node_id).values():
         is_own_slot = (other.service_id, other.slot) == (task.service_id, task.slot)
-        if other.id != task.id and other.takes_room and (may_run(view, other) or not is_own_slot):
-            spec = view.bound_spec_of(other)
-            if share_database_files(view.bound_spec_of(task), spec):
-                specs = (spec, view.bound_spec_of(task))
-                stacks = {other_spec.labels.get(NAMESPACE_LABEL) for other_spec in specs}
-                return other.short_name(spec.name) if len(stacks) == 1 else "another stack's server"
-    return ""
+        is_rival = other.id != task.id and (may_run(view, other) or not is_own_slot)
+        if (
+            is_rival
+            and other.takes_room
+            and share_database_files(view.bound_spec_of(task), view.bound_spec_of(other))
+        ):
+            return other
+    return None
+
+
+def is_in_same_stack(view: View, task: Task, other: Task) -> bool:
+    """Whether a message about one of the tasks may name the other."""
+    stacks = {view.spec_of(each).labels.get(NAMESPACE_LABEL) for each in (task, other)}
+    return len(stacks) == 1
+
+
+def name_other_server(view: View, task: Task, node_id: NodeID) -> str:
+    """Name the task that `find_other_server` returns, or return ""."""
+    other = find_other_server(view, task, node_id)
+    if other is None:
+        return ""
+    if is_in_same_stack(view, task, other):
+        return other.short_name(view.spec_of(other).name)
+    return "another stack's server"
 
 
 def _is_obsolete_successor(view: View, task: Task) -> bool:

@@ -85,7 +85,7 @@ def a_current_copy_taken_for_granted(patch: pytest.MonkeyPatch) -> None:
 )
 def servers_not_counted(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(policies, "check_data_guards", lambda *_: None)
-    patch.setattr(filters, "find_other_server", lambda *_: "")
+    patch.setattr(filters, "find_other_server", lambda *_: None)
 
 
 @breaks(

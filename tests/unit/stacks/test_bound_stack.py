@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from tests.advice import find_commands
 from tests.unit.stacks.helpers.expiry import _list_volumes as _list_volumes
 
 pytestmark = pytest.mark.slow
@@ -52,3 +53,19 @@ def test_scaling_up_says_what_becomes_of_the_data(shop, image, notice):
     shop.wait(20)
     ran = shop("service scale -d db=2")
     assert notice in ran.out + ran.err
+
+
+def test_after_a_rename_without_prune_the_first_advice_starts_the_new_server(shop):
+    file = shop.folder / "stack.yml"
+    server = {"image": "postgres", "volumes": ["data:/var/lib/postgresql/data"]}
+    for name in ("db", "postgres"):
+        file.write_text(json.dumps({"services": {name: server}, "volumes": {"data": {}}}))
+        shop(f"stack deploy --detach --resolve-image never -c {file} shop")
+        shop.wait(60)
+    first, second = find_commands(shop("status").out)[:2]
+    assert first == "swarmd service scale shop_db=0"
+    assert second == "swarmd service scale shop_postgres=0"
+    shop.ok(first.removeprefix("swarmd "))
+    shop.wait(30)
+    assert list_mounted(shop) == ["shop_data"]
+    assert "Nothing is wrong" in shop.ok("status")
