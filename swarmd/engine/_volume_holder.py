@@ -6,6 +6,10 @@ starts the holder before it answers its first request, so the protection needs n
 
 The mounts of a container cannot change.  So each set of volumes gets a new holder, and the former
 one is removed once that runs.
+
+Only plain volumes are held.  After a restart with live-restore, the engine counts each volume of a
+running container as mounted.  It would then skip the mount of a volume with a driver or options, and
+the next task would write to the bare directory.
 """
 
 import asyncio
@@ -52,17 +56,13 @@ class VolumeHolder:
         self._engine = engine
         self._calls = calls
         self._lock = asyncio.Lock()
+        #: the volumes that were plain when they were last inspected
+        self._plain: set[str] = set()
 
     async def hold(self, names: Collection[str]) -> None:
-        """Hold exactly those of the volumes that exist."""
+        """Hold exactly those of the volumes that exist and are plain."""
         async with self._lock:
-            holders = await self._list_holders()
-            held = _list_held(holders)
-            # A holder would create a missing volume.
-            existing = [
-                name for name in names if name in held or await self._engine.inspect_volume(name)
-            ]
-            await self._replace(holders, existing)
+            await self._replace(await self._list_holders(), names)
 
     @contextlib.asynccontextmanager
     async def releasing(self, name: str) -> AsyncIterator[None]:
@@ -88,8 +88,19 @@ class VolumeHolder:
         query = {"all": "1", "filters": filters}
         return parse_holders(await self._calls.call("GET", "/containers/json", query))
 
-    async def _replace(self, holders: Sequence[Holder], volumes: Collection[str]) -> None:
-        """Make a holder of `volumes` the only one."""
+    async def _select_plain(self, holders: Sequence[Holder], names: Collection[str]) -> set[str]:
+        """Return the names of plain volumes.  A holder would create a volume that is missing."""
+        plain = self._plain & _list_held(holders) & set(names)  # a held volume cannot be replaced
+        for name in sorted(set(names) - plain):
+            volume = await self._engine.inspect_volume(name)
+            if volume and volume.is_plain:
+                plain.add(name)
+        self._plain = plain
+        return plain
+
+    async def _replace(self, holders: Sequence[Holder], names: Collection[str]) -> None:
+        """Make a holder of the plain volumes among `names` the only one."""
+        volumes = await self._select_plain(holders, names)
         if not volumes:
             await self._remove(holders)
             if holders:

@@ -408,7 +408,7 @@ class DockerEngine:
                 await self._calls.call("DELETE", f"/volumes/{_quote(name)}")
 
     async def hold_volumes(self, names: Collection[str]) -> None:
-        """Protect exactly these volumes from prunes, with one running container."""
+        """Protect exactly the plain ones of these volumes from prunes, with one running container."""
         await self._volume_holder.hold(names)
 
     async def list_volumes(self) -> Sequence[Volume]:

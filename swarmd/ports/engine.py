@@ -413,7 +413,7 @@ class Engine(Protocol):
         ...
 
     async def hold_volumes(self, names: Collection[str]) -> None:
-        """Keep exactly these volumes from being pruned, even while swarmd does not run."""
+        """Keep exactly the plain ones of these volumes from prunes, even while swarmd does not run."""
         ...
 
     async def list_volumes(self) -> Sequence[Volume]:

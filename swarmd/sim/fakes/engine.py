@@ -419,7 +419,8 @@ class SimEngine:
     async def hold_volumes(self, names: Collection[str]) -> None:
         """As `Engine.hold_volumes`.  It takes no time, and no container stands for a holder."""
         await self._reach()
-        self._state.held = self._state.volumes.keys() & set(names)
+        volumes = self._state.volumes
+        self._state.held = {name for name in names if name in volumes and volumes[name].is_plain}
 
     async def disk_usage(self) -> Mapping[str, int]:
         """As `Engine.disk_usage`: only built images have a size."""

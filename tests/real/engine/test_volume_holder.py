@@ -75,3 +75,16 @@ async def test_the_stopped_holders_of_an_earlier_version_are_replaced(
     await engine.hold_volumes({"data"})
     listed = await docker.ok("ps", "-a", "--filter=volume=data", "--format={{.State}}")
     assert listed == "running"
+
+
+async def test_a_volume_with_options_is_not_held(engine: DockerEngine, docker: Cli) -> None:
+    await docker.ok("volume", "create", "--opt=type=tmpfs", "--opt=device=tmpfs", "mounted")
+    await engine.create_volume("plain", {})
+    await engine.hold_volumes({"mounted", "plain"})
+    assert await docker.ok("ps", "-aq", "--filter=volume=mounted") == ""
+    assert await docker.ok("ps", "-q", "--filter=volume=plain") != ""
+
+    former = ("--name=swarmd-keeps-mounted", "--label=swarmd.keeps=mounted")
+    await docker.ok("create", *former, "-v", "mounted:/kept:ro", "busybox", "true")
+    await engine.remove_volume("plain")
+    assert await docker.ok("ps", "-aq") == ""
