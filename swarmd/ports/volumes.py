@@ -206,6 +206,17 @@ class VolumeFiles(Protocol):
         """As `create_staged`, with the missing parents of `root`, and with a directory `_data`."""
         ...
 
+    def open_staged_folder(self, root: str, name: str) -> AbstractContextManager[str]:
+        """Yield a `path` of that `_data`, which stays valid if `_data` is swapped for a link."""
+        ...
+
+    async def can_fill_staged(self, root: str, written: Sequence[str]) -> bool:
+        """Return whether a copy stays inside that `_data` while containers write to these paths.
+
+        It may not if one of them reaches it, on a kernel that cannot refuse to follow links.
+        """
+        ...
+
     async def switch_folder(self, root: str, name: str, suffix: str) -> str:
         """Give `root` the content of that `_data`, durably.  Returns as `install_staged` does.
 

@@ -13,6 +13,7 @@ import asyncio
 import contextlib
 import logging
 from collections.abc import Callable, Iterator, Mapping
+from contextlib import AbstractContextManager
 
 from msgspec.structs import replace
 
@@ -132,6 +133,15 @@ class HostFolders:
             await self._files.stage_folder(path, operation.run)
         await self.check_room(operation, path, size_bytes)
 
+    async def check_confined(self, path: str) -> None:
+        """Raise if a running container could lead a copy out of the staged directory."""
+        for writer in await self._ports.engine.list_writers(""):
+            if writer.is_running and not await self._files.can_fill_staged(path, writer.sources):
+                raise PreconditionError(
+                    f"container {writer.name} can reach the new copy of {path}, which is unsafe "
+                    "before Linux 5.10: stop it or upgrade the kernel, and try again"
+                )
+
     async def stage_empty(self, operation: Operation, path: str) -> None:
         """Stage an empty folder, if the path is missing or has what the slot once left there."""
         kind = await self._files.inspect_folder(path)
@@ -146,9 +156,16 @@ class HostFolders:
                 staged, size_bytes, is_for_drain=operation.is_for_drain, folder=path
             )
 
-    @contextlib.contextmanager
-    def open_staged(self, operation: Operation, path: str) -> Iterator[str]:
+    def open_staged(self, operation: Operation, path: str) -> AbstractContextManager[str]:
         """Yield the directory that `stage` has made, which serves as a volume's path."""
+        return self._files.open_staged_folder(path, operation.run)
+
+    @contextlib.contextmanager
+    def locate_staged(self, operation: Operation, path: str) -> Iterator[str]:
+        """Yield that directory's name in its open parent, for a restore, which makes it anew.
+
+        The name may have become a link, so use it only in calls that do not follow one.
+        """
         with self._files.open_staged(path, operation.run) as place:
             yield f"{place}/_data"
 

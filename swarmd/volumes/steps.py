@@ -578,11 +578,13 @@ class Step:
                 await folders.check_replaceable(operation, path, is_of_others=is_of_others)
             name = name_in_backup(path)
             await folders.stage(operation, path, read_folder_size(files, name))
-            with folders.open_staged(operation, path) as staged:
+            await folders.check_confined(path)
+            with folders.locate_staged(operation, path) as staged:
                 progress = self._track_progress()
                 await self._archive.restore(repository, files.id, name, staged, progress)
                 if await self._files.has_files(staged) is None:
                     raise PreconditionError(f"{path} is no directory in this backup")
+            with folders.open_staged(operation, path) as staged:
                 await self._files.sync(staged)
 
     async def _restore_beside_dump(

@@ -186,6 +186,8 @@ class Transfers:
             _check_copyable(move, folder, kind)
             await self.folders.check_replaceable(move, folder)
             await self.folders.stage(move, folder, (await ask(Want.SIZE)).size_bytes)
+        await self.folders.check_unused(folder, None)
+        await self.folders.check_confined(folder)
         with self.folders.open_staged(move, folder) as path:
             await self.receive(move, address, request, path, progress)
         if not request.is_final:  # the data may have grown during the copy

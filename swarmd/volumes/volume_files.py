@@ -14,6 +14,7 @@ import errno
 import functools
 import os
 import stat
+import subprocess
 import tempfile
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping, Sequence
@@ -29,6 +30,7 @@ from swarmd.linux.storage import host_folders, staging, tar
 from swarmd.linux.storage.file_systems import list_network_file_systems
 from swarmd.linux.storage.trees import run_with_trees
 from swarmd.model.storage.stamps import MAX_STAMP_BYTES
+from swarmd.model.storage.writers import is_within
 from swarmd.ports import Connection, Timestamp
 from swarmd.ports.volumes import FolderKind, Progress
 
@@ -169,13 +171,7 @@ class HostVolumeFiles:
             "rsync://source/volume/",
             "./",
         )
-        ended = await run_connected(
-            connection,
-            lambda end: programs.run(
-                argv, cwd=path, stdin=end, volumes=[path], old_kernel=OldKernel.RUN
-            ),
-            progress,
-        )
+        ended = await run_connected(connection, lambda end: _run_inside(path, argv, end), progress)
         if ended.status and (live_since is None or ended.status not in _CHANGED_MEANWHILE):
             raise _make_error("rsync", ended)
         if live_since is not None:
@@ -306,13 +302,38 @@ class HostVolumeFiles:
         """See `VolumeFiles`."""
         await asyncio.to_thread(staging.create_for_folder, root, name)
 
+    def open_staged_folder(self, root: str, name: str) -> contextlib.AbstractContextManager[str]:
+        """See `VolumeFiles`."""
+        return staging.open_staged_folder(root, name)
+
+    async def can_fill_staged(self, root: str, written: Sequence[str]) -> bool:
+        """See `VolumeFiles`."""
+        area = str(await asyncio.to_thread(staging.locate_area, Path(root)))
+        is_reachable = any(is_within(area, path) for path in written)
+        return not is_reachable or await programs.can_refuse_links(area)
+
     async def switch_folder(self, root: str, name: str, suffix: str) -> str:
         """See `VolumeFiles`."""
         return await asyncio.to_thread(staging.switch, root, name, suffix)
 
 
+async def _run_inside(
+    path: str, argv: Sequence[str], stdin: int = subprocess.DEVNULL
+) -> programs.Ended:
+    """Run a program in a directory, which it gets at a path that nobody else can rearrange."""
+    with programs.make_mount_point() as inside:
+        return await programs.run(
+            argv,
+            cwd=inside,
+            stdin=stdin,
+            volumes=[inside],
+            binds={inside: path},
+            old_kernel=OldKernel.RUN,
+        )
+
+
 async def _run(path: str, *argv: str) -> None:
-    ended = await programs.run(argv, cwd=path, volumes=[path], old_kernel=OldKernel.RUN)
+    ended = await _run_inside(path, argv)
     if ended.status:
         raise _make_error(argv[0], ended)
 

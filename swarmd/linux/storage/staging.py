@@ -3,7 +3,8 @@
 The copy is first written to a private directory, the *staging area*, and its entries are then
 renamed into place.  The folder itself keeps its inode, because shells and containers may have it
 open.  Other users may own the parent folders.  So each component of a path is opened relative to
-its parent, and no symbolic link is followed.
+its parent, and no symbolic link is followed.  That holds below the staging area too: root in a
+container reaches the area if it lies inside a mount point, or if the container mounts a parent.
 """
 # ruff: noqa: PTH104, PTH208 - a `Path` for each entry of a large folder would add to the downtime
 
@@ -19,6 +20,7 @@ from swarmd.linux.confinement import list_mounts
 from swarmd.linux.storage.trees import sync_file_system
 
 _DIRECTORY = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW
+_NEW_FILE = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW
 _PRIVATE = 0o700
 _PUBLIC = 0o755
 _DATA = "_data"
@@ -48,7 +50,7 @@ def pin(path: Path, start: Path = Path("/")) -> Iterator[Path]:
         os.close(descriptor)
 
 
-def _locate_area(root: Path) -> Path:
+def locate_area(root: Path) -> Path:
     """Return the staging area: beside `root`, or inside a mount point, as renames cross no mount."""
     is_mounted = root in list_mounts(root.parent) or (root.is_dir() and root.is_mount())
     return (root if is_mounted else root.parent) / f".{root.name}.swarmd-incoming"
@@ -66,7 +68,7 @@ def create(root: str, name: str) -> None:
     """See `VolumeFiles.create_staged`."""
     if mount_points := list_mounts(Path(root)):
         raise ProgramError(f"{mount_points[0]} is a mount inside {root}: unmount it first")
-    area = _locate_area(Path(root))
+    area = locate_area(Path(root))
     with pin(area.parent) as parent:
         (parent / area.name).mkdir(_PRIVATE, exist_ok=True)
     with pin(area) as pinned:
@@ -86,7 +88,8 @@ def create_for_folder(root: str, name: str) -> None:
     create(root, name)
     with open_staged(root, name) as place:
         Path(place, _DATA).mkdir()
-        Path(place, _DATA).chmod(_PUBLIC)
+    with open_staged_folder(root, name) as staged:
+        Path(staged).chmod(_PUBLIC)
 
 
 def is_own_entry(root: Path, name: str) -> bool:
@@ -101,7 +104,7 @@ def is_own_entry(root: Path, name: str) -> bool:
 def switch(root: str, name: str, suffix: str) -> str:
     """See `VolumeFiles.switch_folder`."""
     target = Path(root)
-    area = _locate_area(target)
+    area = locate_area(target)
     old_content = area.with_name(("." if area.parent == target else "") + target.name + suffix)
     with pin(target.parent) as parent:
         (parent / target.name).mkdir(exist_ok=True)
@@ -112,10 +115,10 @@ def switch(root: str, name: str, suffix: str) -> str:
         pin(old_content.parent) as old_parent,
     ):
         cleared = Path(place, _CLEARED)
-        if not cleared.exists():
+        if not os.path.lexists(cleared):
             _set_aside(target, folder, old_content, old_parent)
             sync_file_system(int(folder.name), root)
-            cleared.touch()
+            os.close(os.open(cleared, _NEW_FILE, 0o600))
             sync_file_system(int(folder.name), root)
         for entry in os.listdir(staged):
             if not is_own_entry(target, entry) or not os.path.lexists(folder / entry):
@@ -155,26 +158,36 @@ def _check_renames(area: Path, root: Path) -> None:
 @contextlib.contextmanager
 def open_staged(root: str, name: str) -> Iterator[str]:
     """See `VolumeFiles.open_staged`."""
-    area = _locate_area(Path(root))
+    area = locate_area(Path(root))
     with pin(area) as pinned, pin(Path(name), pinned) as staged:
         _check_private(pinned, area)
         yield str(staged)
 
 
+@contextlib.contextmanager
+def open_staged_folder(root: str, name: str) -> Iterator[str]:
+    """See `VolumeFiles.open_staged_folder`."""
+    with open_staged(root, name) as place, pin(Path(_DATA), Path(place)) as staged:
+        yield str(staged)
+
+
 def discard(root: str) -> None:
     """See `VolumeFiles.discard_staged`."""
-    area = _locate_area(Path(root))
+    area = locate_area(Path(root))
     with contextlib.suppress(FileNotFoundError), pin(area.parent) as parent:
         with pin(Path(area.name), parent) as pinned:
             _check_private(pinned, area)
             for staged in pinned.iterdir():
-                shutil.rmtree(staged)
+                try:
+                    staged.unlink()
+                except IsADirectoryError:
+                    shutil.rmtree(staged)
         (parent / area.name).rmdir()
 
 
 def install(root: str, name: str, path: str, suffix: str, file_name: str) -> str:
     """See `VolumeFiles.install_staged`."""
-    area = _locate_area(Path(root))
+    area = locate_area(Path(root))
     target = Path(path)
     old_content = area.with_name(".".join(target.relative_to(Path(root).parent).parts) + suffix)
     with open_staged(root, name) as staged, pin(old_content.parent) as old_parent:

@@ -301,6 +301,15 @@ class SimVolumeFiles(Programs):
         """See `VolumeFiles`."""
         await self.create_staged(root, f"{name}/_data")
 
+    def open_staged_folder(self, root: str, name: str) -> contextlib.AbstractContextManager[str]:
+        """See `VolumeFiles`."""
+        return self.open_staged(root, f"{name}/_data")
+
+    async def can_fill_staged(self, root: str, written: Sequence[str]) -> bool:
+        """See `VolumeFiles`.  There are no links."""
+        del root, written
+        return True
+
     async def switch_folder(self, root: str, name: str, suffix: str) -> str:
         """See `VolumeFiles`."""
         directories = await self._work()

@@ -5,11 +5,13 @@ import os
 import socket
 import subprocess
 from collections.abc import Iterator
+from contextlib import AbstractContextManager
 from pathlib import Path
 
 import pytest
 
 from swarmd.errors import ProgramError
+from swarmd.linux import programs
 from swarmd.linux.storage import host_folders
 from swarmd.model.storage.host_folders import name_in_backup
 from swarmd.ports.volumes import FolderKind, Repository
@@ -47,11 +49,15 @@ def list_names(folder: Path) -> list[str]:
     return sorted(entry.name for entry in folder.iterdir())
 
 
+def open_staged(target: Path) -> AbstractContextManager[str]:
+    return FILES.open_staged_folder(str(target), "run")
+
+
 async def stage(source: Path, target: Path) -> None:
     await FILES.stage_folder(str(target), "run")
-    with FILES.open_folder(str(source)) as opened, FILES.open_staged(str(target), "run") as place:
-        await copy(Path(opened), Path(place, "_data"), is_live=True)
-        await copy(Path(opened), Path(place, "_data"))
+    with FILES.open_folder(str(source)) as opened, open_staged(target) as staged:
+        await copy(Path(opened), Path(staged), is_live=True)
+        await copy(Path(opened), Path(staged))
 
 
 async def switch(target: Path) -> str:
@@ -166,6 +172,52 @@ async def test_a_folder_that_is_swapped_for_a_link_gets_and_gives_nothing(
     with pytest.raises(ProgramError, match="leads through a link"):
         await switch(target)
     assert list_names(tmp_path / "outside") == ["other"]
+
+
+async def test_staged_content_that_is_swapped_for_a_link_leads_no_copy_elsewhere(
+    source: Path, mount_point: Path, tmp_path: Path
+) -> None:
+    await FILES.stage_folder(str(mount_point), "run")
+    data = mount_point / ".data.swarmd-incoming/run/_data"
+    with open_staged(mount_point) as staged:
+        data.rename(data.with_name("moved"))
+        data.symlink_to(tmp_path / "outside")
+        await copy(source, Path(staged), is_live=True)
+    assert list_names(data.with_name("moved")) == ["inner", "link"]
+    with pytest.raises(ProgramError, match="leads through a link"), open_staged(mount_point):
+        pass
+    with pytest.raises(ProgramError, match="leads through a link"):
+        await switch(mount_point)
+    assert list_names(tmp_path / "outside") == ["other"]
+
+
+async def test_links_in_the_staging_area_are_removed_and_not_followed(
+    source: Path, mount_point: Path, tmp_path: Path
+) -> None:
+    await stage(source, mount_point)
+    area = mount_point / ".data.swarmd-incoming"
+    (area / "run/cleared").symlink_to(tmp_path / "outside/made")
+    (area / "link").symlink_to(tmp_path / "outside")
+    await switch(mount_point)
+    await FILES.discard_staged(str(mount_point))
+    assert list_names(tmp_path / "outside") == ["other"]
+    assert not area.exists()
+
+
+async def test_an_old_kernel_fills_only_what_no_container_reaches(
+    source: Path, mount_point: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for folder in (source, mount_point):
+        await FILES.stage_folder(str(folder), "run")
+    assert await FILES.can_fill_staged(str(mount_point), [str(mount_point)])
+
+    async def can_refuse_links(_: str) -> bool:
+        return False
+
+    monkeypatch.setattr(programs, "can_refuse_links", can_refuse_links)
+    assert await FILES.can_fill_staged(str(source), [str(source), "a-volume"])
+    assert not await FILES.can_fill_staged(str(source), [str(source.parent)])
+    assert not await FILES.can_fill_staged(str(mount_point), [str(mount_point)])
 
 
 @pytest.mark.parametrize("has_volume", [True, False])

@@ -9,6 +9,9 @@ from swarmd.errors import SwarmError
 from swarmd.model import settings
 from swarmd.model.storage.operation import Phase
 from swarmd.model.storage.volumes import DUMP_COVERS
+from swarmd.ports.engine import Writer
+from swarmd.sim.fakes.engine import SimEngine
+from swarmd.sim.fakes.volumes import SimVolumeFiles
 from swarmd.sim.world import Machine
 from tests.unit.volumes.scene import DUMPS, Scene
 
@@ -63,6 +66,18 @@ def test_a_drain_takes_the_folder_along_but_no_socket_or_shared_path(has_volume:
         assert "/nfs/media" not in scene.other.engine.directories
 
     scene.play(story)
+
+
+def start_writer(machine: Machine, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Let the host's engine list a container outside the swarm that writes to the folder."""
+    original = SimEngine.list_writers
+    stranger = Writer(id="stranger", name="stranger", sources=(FOLDER,))
+
+    async def list_writers(engine: SimEngine, cluster_id: str, **options: bool) -> list[Writer]:
+        writers = list(await original(engine, cluster_id, **options))
+        return [*writers, stranger] if engine._state is machine.engine else writers
+
+    monkeypatch.setattr(SimEngine, "list_writers", list_writers)
 
 
 def test_a_move_copies_over_no_file_and_accepts_the_same_files() -> None:
@@ -219,5 +234,39 @@ def test_a_slot_that_starts_empty_gets_its_folder_without_the_former_files() -> 
         await scene.client.write("loss_accept", "DELETE", "db.1")
         await scene.reaches("restore", Phase.DONE)
         assert list_folders(scene.home) == {FOLDER: (), f"{FOLDER}-before": UPLOAD, "/srv/more": ()}
+
+    scene.play(story)
+
+
+def test_a_writer_that_starts_during_the_move_ends_it_before_the_last_copy(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    scene = Scene()
+
+    async def story() -> None:
+        await bind(scene, FOLDER)
+        await scene.ask("move")
+        await scene.reaches("move", Phase.STOPPING)
+        start_writer(scene.other, monkeypatch)
+        ended = await scene.reaches("move", Phase.SWITCHING, Phase.FAILED)
+        assert f"container stranger writes to {FOLDER}" in ended.problem
+
+    scene.play(story)
+
+
+def test_an_old_kernel_restores_no_folder_whose_copy_a_container_can_reach(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    scene = Scene()
+
+    async def can_fill_staged(*_: object) -> bool:
+        return False
+
+    async def story() -> None:
+        await bind(scene, FOLDER)
+        backup = await scene.backed_up()
+        monkeypatch.setattr(SimVolumeFiles, "can_fill_staged", can_fill_staged)
+        start_writer(scene.home, monkeypatch)
+        assert "unsafe before Linux 5.10" in (await scene.outcome("trial", **backup)).problem
 
     scene.play(story)
