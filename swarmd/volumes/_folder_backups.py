@@ -57,8 +57,13 @@ def list_held_folders(restore: Operation, files: Snapshot | None) -> list[str]:
     return [path for path in restore.folders if files and name_in_backup(path) in files.volumes]
 
 
+def list_missing_folders(restore: Operation, files: Snapshot | None) -> list[str]:
+    """Return those of the operation's folders that the backup lacks."""
+    held = list_held_folders(restore, files)
+    return [path for path in restore.folders if path not in held]
+
+
 def describe_missing_folders(restore: Operation, files: Snapshot | None) -> Iterator[str]:
     """Warn of the folders that a restore does not bring back."""
-    held = list_held_folders(restore, files)
-    if missing := [path for path in restore.folders if path not in held]:
+    if missing := list_missing_folders(restore, files):
         yield f"this backup has nothing of {', '.join(missing)}: a restore leaves that as it is"

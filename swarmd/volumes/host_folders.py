@@ -7,6 +7,9 @@ folder's place in the operation's last phase.
 The invariant is that no file is overwritten or deleted: what a folder had is kept beside it.  A
 move takes a folder that has files only if the slot itself has left them there, which the node knows
 from its notes.
+
+Before its switch, an operation either stages each of its folders or *leaves* it as it is.  The notes
+record both, so the switch can tell a folder that needs nothing from one whose new content is lost.
 """
 
 import asyncio
@@ -43,6 +46,8 @@ class _Note(Record, frozen=True, kw_only=True):
     staged_run: str = ""
     #: whether that content has begun to take the folder's place
     is_switching: bool = False
+    #: the operations that leave the folder as it is
+    leaving_runs: tuple[str, ...] = ()
 
 
 class _Notes(Record, frozen=True, kw_only=True):
@@ -50,10 +55,14 @@ class _Notes(Record, frozen=True, kw_only=True):
 
 
 class HostFolders:
-    """Checks, stages and switches this node's host folders.  Methods raise SwarmError or OSError."""
+    """Checks, stages and switches this node's host folders.  Methods raise SwarmError or OSError.
 
-    def __init__(self, ports: Ports) -> None:
+    `is_open` returns whether the operation with that run is still under way.
+    """
+
+    def __init__(self, ports: Ports, is_open: Callable[[str], bool]) -> None:
         self._ports = ports
+        self._is_open = is_open
         self._files = ports.volume_files
         #: keeps `tidy` from removing what the next operation is just staging
         self._staging = asyncio.Lock()
@@ -128,10 +137,32 @@ class HostFolders:
     async def stage(self, operation: Operation, path: str, size_bytes: int) -> None:
         """Make an empty directory for the folder's new content, if there is room."""
         async with self._staging:
+            await self._check_unclaimed(operation, path)
             await self._discard(path)  # after a power cut, a file may only seem complete
-            await self._change_note(path, staged_run=operation.run)
+            leaving_runs = (await self._read_note(path)).leaving_runs
+            other_runs = tuple(run for run in leaving_runs if run != operation.run)
+            await self._change_note(path, staged_run=operation.run, leaving_runs=other_runs)
             await self._files.stage_folder(path, operation.run)
         await self.check_room(operation, path, size_bytes)
+
+    async def _check_unclaimed(self, operation: Operation, path: str) -> None:
+        """Raise if another open operation has staged content for any of the folder's files."""
+        for other_path, note in (await self._ports.disk.run(self._load_notes)).items():
+            is_claimed = note.staged_run != operation.run and self._is_open(note.staged_run)
+            if is_claimed and find_shared_source([path], [other_path]):
+                raise PreconditionError(
+                    f"another operation has a new copy of {other_path} on this node: try again "
+                    "once `swarmd volume ps` shows that it has ended"
+                )
+
+    async def leave(self, operation: Operation, path: str) -> None:
+        """Remember that the operation has no new content for the folder."""
+        async with self._staging:
+            note = await self._read_note(path)
+            if note.staged_run == operation.run:  # an interrupted attempt has begun a copy
+                await self._discard(path)
+            if operation.run not in note.leaving_runs:
+                await self._change_note(path, leaving_runs=(*note.leaving_runs, operation.run))
 
     async def check_confined(self, path: str) -> None:
         """Raise if a running container could lead a copy out of the staged directory."""
@@ -148,6 +179,8 @@ class HostFolders:
         is_old_copy = (await self._read_note(path)).slot == operation.subject
         if kind is FolderKind.MISSING or (kind is FolderKind.FILLED and is_old_copy):
             await self.stage(operation, path, 0)
+        else:
+            await self.leave(operation, path)
 
     async def check_room(self, operation: Operation, path: str, size_bytes: int) -> None:
         """Raise unless the disk of the staged content has room for this much more."""
@@ -171,9 +204,27 @@ class HostFolders:
 
     async def _discard(self, path: str) -> None:
         """Remove what is staged for the folder."""
-        if (await self._read_note(path)).staged_run:
-            await self._files.discard_staged(path)
-            await self._change_note(path, staged_run="", is_switching=False)
+        await self._files.discard_staged(path)
+        await self._change_note(path, staged_run="", is_switching=False)
+
+    async def _list_staged(self, operation: Operation) -> list[str]:
+        """Return the folders that the operation does not leave.  Raises if one's content is lost."""
+        paths = []
+        for path in operation.folders:
+            note = await self._read_note(path)
+            if operation.run in note.leaving_runs:
+                continue
+            if note.staged_run != operation.run or not self._has_staged_content(operation, path):
+                raise PreconditionError(
+                    f"what the {operation.title} had prepared for {path} is gone: begin it again"
+                )
+            paths.append(path)
+        return paths
+
+    def _has_staged_content(self, operation: Operation, path: str) -> bool:
+        with contextlib.suppress(FileNotFoundError), self.open_staged(operation, path):
+            return True
+        return False
 
     async def switch(self, operation: Operation) -> tuple[str, ...]:
         """Put the staged content in place.  Returns a sentence for each folder that had files.
@@ -181,11 +232,8 @@ class HostFolders:
         It is safe to repeat this after a crash.
         """
         remarks = []
-        for path in operation.folders:
-            note = await self._read_note(path)
-            if note.staged_run != operation.run:
-                continue
-            if not note.is_switching:
+        for path in await self._list_staged(operation):
+            if not (await self._read_note(path)).is_switching:
                 await self.check_replaceable(operation, path)
                 now = self._ports.clock.wall()
                 await self._change_note(path, slot=operation.subject, at=now, is_switching=True)
@@ -194,14 +242,16 @@ class HostFolders:
                 remarks.append(f"the files that {path} had before are now in {kept}")
         return tuple(remarks)
 
-    async def tidy(self, is_open: Callable[[str], bool]) -> None:
+    async def tidy(self) -> None:
         """Remove what operations that have ended have staged."""
         async with self._staging:
             for path, note in (await self._ports.disk.run(self._load_notes)).items():
-                if not note.staged_run or is_open(note.staged_run):
-                    continue
+                open_runs = tuple(filter(self._is_open, note.leaving_runs))
                 try:
-                    await self._discard(path)
+                    if open_runs != note.leaving_runs:
+                        await self._change_note(path, leaving_runs=open_runs)
+                    if note.staged_run and not self._is_open(note.staged_run):
+                        await self._discard(path)
                 except (ProgramError, OSError) as error:
                     extra = {"path": path, "reason": str(error)}
                     log.warning("could not remove an unfinished copy of a folder", extra=extra)

@@ -149,16 +149,13 @@ class Runner:
         while True:
             await self._cleanup_wakeup.wait(None if is_done else _LOCAL_RETRY_INTERVAL_S)
             if self._operations is not None:
-                await self.transfers.folders.tidy(self._is_open)
+                await self.transfers.folders.tidy()
                 try:
-                    still_in_use = await local.tidy(self._is_open)
+                    still_in_use = await local.tidy(self.transfers.is_open)
                     is_done = not still_in_use
                 except EngineError as error:
                     is_done = False
                     log.debug("could not remove unused volumes", extra={"reason": str(error)})
-
-    def _is_open(self, run: str) -> bool:
-        return any(operation.run == run for operation in self._operations or ())
 
     async def _run_and_report(self, operation: Operation) -> None:
         step = Step(operation, self._ports, self.transfers, self._export, self._artifacts)

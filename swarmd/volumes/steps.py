@@ -52,6 +52,7 @@ from swarmd.volumes._folder_backups import (
     FolderSurvey,
     describe_missing_folders,
     list_held_folders,
+    list_missing_folders,
     survey_folders,
 )
 from swarmd.volumes.ancestry import Ancestry, list_deletable_snapshots, list_foreign_snapshots
@@ -567,6 +568,8 @@ class Step:
             await self._restore_beside_dump(repository, files, paths, order)
         if files:
             await self._restore_folders(repository, files, order)
+        for path in list_missing_folders(operation, files):
+            await self._transfers.folders.leave(operation, path)
 
     async def _restore_folders(self, repository: Repository, files: Snapshot, order: Order) -> None:
         """Read the host folders that the backup has into their staging directories."""

@@ -82,12 +82,16 @@ class Transfers:
         self._files = ports.volume_files
         self._clock = ports.clock
         self._local = LocalVolumes(ports)
-        self.folders = HostFolders(ports)
+        self.folders = HostFolders(ports, self.is_open)
         self._peers = peers
         self._operations = operations
         self.archives = ArchiveConnections(operations)
         #: the moves that are served outside the session, by run, each with its expiry time
         self._offers: dict[str, tuple[Operation, float]] = {}
+
+    def is_open(self, run: str) -> bool:
+        """Return whether the leader still assigns this node the operation with that run."""
+        return any(operation.run == run for operation in self._operations())
 
     def offer(self, move: Operation) -> None:
         """Allow a move that is not among `operations` to read its volumes, for a short while."""
@@ -182,6 +186,7 @@ class Transfers:
         kind = (await ask(Want.KIND)).kind
         if not (request.is_final and await self.folders.is_staged(move, folder)):
             if await self._has_folder(folder, kind, lambda: ask(Want.FINGERPRINT)):
+                await self.folders.leave(move, folder)
                 return
             _check_copyable(move, folder, kind)
             await self.folders.check_replaceable(move, folder)

@@ -303,7 +303,10 @@ class SimVolumeFiles(Programs):
 
     def open_staged_folder(self, root: str, name: str) -> contextlib.AbstractContextManager[str]:
         """See `VolumeFiles`."""
-        return self.open_staged(root, f"{name}/_data")
+        place = f"{root}{_STAGED}{name}"
+        if self._state.directories.keys().isdisjoint((f"{place}/_data", f"{place}/switched")):
+            raise FileNotFoundError(place)
+        return contextlib.nullcontext(f"{place}/_data")
 
     async def can_fill_staged(self, root: str, written: Sequence[str]) -> bool:
         """See `VolumeFiles`.  There are no links."""
@@ -313,8 +316,9 @@ class SimVolumeFiles(Programs):
     async def switch_folder(self, root: str, name: str, suffix: str) -> str:
         """See `VolumeFiles`."""
         directories = await self._work()
-        if f"{root}{_STAGED}{name}/_data" in directories:
+        if (marker := f"{root}{_STAGED}{name}/switched") not in directories:
             await self.install_staged(root, f"{name}/_data", root, suffix, "")
+            directories[marker] = ()
         return root + suffix if root + suffix in directories else ""
 
 

@@ -4,6 +4,7 @@ import asyncio
 import json
 
 import pytest
+from msgspec.structs import replace
 
 from swarmd.errors import SwarmError
 from swarmd.model import settings
@@ -13,6 +14,7 @@ from swarmd.ports.engine import Writer
 from swarmd.sim.fakes.engine import SimEngine
 from swarmd.sim.fakes.volumes import SimVolumeFiles
 from swarmd.sim.world import Machine
+from swarmd.volumes.host_folders import HostFolders
 from tests.unit.volumes.scene import DUMPS, Scene
 
 pytestmark = pytest.mark.slow
@@ -233,6 +235,7 @@ def test_a_slot_that_starts_empty_gets_its_folder_without_the_former_files() -> 
         await asyncio.sleep(30)
         await scene.client.write("loss_accept", "DELETE", "db.1")
         await scene.reaches("restore", Phase.DONE)
+        await asyncio.sleep(2)
         assert list_folders(scene.home) == {FOLDER: (), f"{FOLDER}-before": UPLOAD, "/srv/more": ()}
 
     scene.play(story)
@@ -268,5 +271,57 @@ def test_an_old_kernel_restores_no_folder_whose_copy_a_container_can_reach(
         monkeypatch.setattr(SimVolumeFiles, "can_fill_staged", can_fill_staged)
         start_writer(scene.home, monkeypatch)
         assert "unsafe before Linux 5.10" in (await scene.outcome("trial", **backup)).problem
+
+    scene.play(story)
+
+
+@pytest.mark.parametrize("lost", ["notes", "copy"])
+def test_a_restore_fails_if_its_copy_of_the_folder_is_lost(lost: str) -> None:
+    scene = Scene()
+
+    async def story() -> None:
+        await bind(scene, FOLDER)
+        await scene.ask("restore", Node="h3", **await scene.backed_up())
+        await scene.reaches("restore", Phase.STOPPING)
+        if lost == "notes":
+            scene.other.daemon._ports.disk.write("host-folders", b"damage")
+        else:
+            (staged,) = list_folders(scene.other)
+            scene.other.engine.directories = {
+                path: files
+                for path, files in scene.other.engine.directories.items()
+                if not path.startswith(staged)
+            }
+        ended = await scene.reaches("restore", Phase.DONE, Phase.FAILED)
+        assert f"had prepared for {FOLDER} is gone" in ended.problem
+        await scene.runs_on(scene.home)
+
+    scene.play(story)
+
+
+def test_one_operation_at_a_time_stages_a_folder_and_its_switch_can_be_repeated() -> None:
+    scene = Scene()
+
+    async def story() -> None:
+        await bind(scene, FOLDER)
+        await scene.backed_up()
+        first = replace(scene.last("backup"), run="first")
+        second = replace(first, run="second")
+        open_runs = {"first", "second"}
+        folders = HostFolders(scene.other.daemon._ports, open_runs.__contains__)
+        await folders.stage(first, FOLDER, 0)
+        for path in (FOLDER, f"{FOLDER}/inner", "/srv"):
+            with pytest.raises(SwarmError, match=f"another operation has a new copy of {FOLDER}"):
+                await folders.stage(second, path, 0)
+        await folders.leave(second, FOLDER)
+        await folders.switch(second)
+        assert FOLDER not in scene.other.engine.directories
+        for _ in range(2):
+            await folders.switch(first)
+            assert scene.other.engine.directories[FOLDER] == ()
+        open_runs.remove("first")
+        await folders.stage(second, FOLDER, 0)
+        await folders.leave(second, FOLDER)
+        assert list_folders(scene.other) == {FOLDER: ()}
 
     scene.play(story)
