@@ -195,7 +195,10 @@ class VolumeFiles(Protocol):
         ...
 
     async def fingerprint_folder(self, path: str) -> str:
-        """Return a text that is equal for two hosts' folders or files if they have the same files."""
+        """Return a text that is equal for two hosts' folders or files if they have the same files.
+
+        That includes the directories, and the owner, mode and ACLs of each entry.
+        """
         ...
 
     def open_folder(self, path: str) -> AbstractContextManager[str]:

@@ -121,7 +121,7 @@ class HostFolders:
             return
         note = await self._read_note(path)
         if note.slot != operation.subject:
-            problem = "has other files already"
+            problem = "has other files already, or files with other owners or modes"
         elif newer := await self._files.find_newer(path, note.at):
             problem = f"has changed since {operation.subject} left it ({newer})"
         else:

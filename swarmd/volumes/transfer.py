@@ -157,14 +157,14 @@ class Transfers:
         folder = request.folder
         if folder not in move.folders:
             raise NotPermittedError(f"{folder} is not part of this move")
-        if request.wants is Want.FINGERPRINT:
-            return Answer(fingerprint=await self._files.fingerprint_folder(folder)), ""
         if request.wants is Want.KIND:
             kind = await self._files.inspect_folder(folder)
             if request.is_final and kind is FolderKind.FILLED:
                 await self.folders.note_departure(move, folder)
             return Answer(kind=kind), ""
         await self.folders.check_unused(folder, None if request.is_final else move.task_prefixes)
+        if request.wants is Want.FINGERPRINT:
+            return Answer(fingerprint=await self._files.fingerprint_folder(folder)), ""
         path = opened.enter_context(self._files.open_folder(folder))
         if request.wants is Want.SIZE:
             return Answer(size_bytes=await self._files.size(path)), ""
@@ -184,6 +184,8 @@ class Transfers:
                 return got
 
         kind = (await ask(Want.KIND)).kind
+        if kind not in (FolderKind.SPECIAL, FolderKind.SHARED):  # those are meant to be shared
+            await self.folders.check_unused(folder, None)
         if not (request.is_final and await self.folders.is_staged(move, folder)):
             if await self._has_folder(folder, kind, lambda: ask(Want.FINGERPRINT)):
                 await self.folders.leave(move, folder)
@@ -191,7 +193,6 @@ class Transfers:
             _check_copyable(move, folder, kind)
             await self.folders.check_replaceable(move, folder)
             await self.folders.stage(move, folder, (await ask(Want.SIZE)).size_bytes)
-        await self.folders.check_unused(folder, None)
         await self.folders.check_confined(folder)
         with self.folders.open_staged(move, folder) as path:
             await self.receive(move, address, request, path, progress)
@@ -255,7 +256,7 @@ class Transfers:
 def _check_copyable(move: Operation, folder: str, kind: FolderKind) -> None:
     """Raise unless the home has a folder at this path."""
     remedies = {
-        FolderKind.FILE: "copy it to this node yourself, or mount its folder instead",
+        FolderKind.FILE: "copy it to this node with its owner and mode, or mount its folder instead",
         FolderKind.SHARED: "mount that on this node too",
         FolderKind.MISSING: "move the folder of that name away on this node",
     }

@@ -4,6 +4,7 @@ Other users and containers may rearrange the folder and its parents meanwhile.  
 is followed, and the folder is read through open directories.
 """
 
+import errno
 import hashlib
 import os
 import re
@@ -21,6 +22,7 @@ from swarmd.ports.volumes import FolderKind
 _MAX_READ_BYTES = 64 << 20
 #: Without O_NONBLOCK, a file that was swapped for a pipe would block the call.
 _FILE = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK
+_ACL_ATTRIBUTES = ("system.posix_acl_access", "system.posix_acl_default")
 #: The name of an entry, its open directory, its path within the folder, and its status.
 _Entry = tuple[str, int, str, os.stat_result]
 
@@ -40,7 +42,7 @@ def inspect(path: str) -> FolderKind:
         return FolderKind.FILE if folder.is_file() else FolderKind.SPECIAL
     if mount_points := list_mounts(folder):
         raise ProgramError(f"{mount_points[0]} is a mount inside {path}: mount the two separately")
-    return FolderKind.FILLED if next(_walk(folder), None) else FolderKind.EMPTY
+    return FolderKind.FILLED if next(_walk_files(folder), None) else FolderKind.EMPTY
 
 
 def _is_on_network(path: Path) -> bool:
@@ -58,11 +60,11 @@ def _is_on_network(path: Path) -> bool:
 
 
 def _walk(path: Path) -> Iterator[_Entry]:
-    """Yield the regular files and the links at or below the path, in a fixed order."""
+    """Yield the path, and the directories, regular files and links below it, in a fixed order."""
     with pin(path.parent) as parent:
         status = os.lstat(parent / path.name)
+        yield path.name, int(parent.name), "", status
         if not stat.S_ISDIR(status.st_mode):
-            yield path.name, int(parent.name), "", status
             return
         for place, folders, files, directory in os.fwalk(path.name, dir_fd=int(parent.name)):
             if place == path.name:
@@ -73,21 +75,45 @@ def _walk(path: Path) -> Iterator[_Entry]:
                     status = os.lstat(name, dir_fd=directory)
                 except FileNotFoundError:
                     continue
-                if stat.S_ISREG(status.st_mode) or stat.S_ISLNK(status.st_mode):
+                if stat.S_IFMT(status.st_mode) in (stat.S_IFDIR, stat.S_IFREG, stat.S_IFLNK):
                     yield name, directory, f"{place.removeprefix(path.name)}/{name}", status
+
+
+def _walk_files(path: Path) -> Iterator[os.stat_result]:
+    """Yield the status of each regular file and link at or below the path."""
+    return (status for *_, status in _walk(path) if not stat.S_ISDIR(status.st_mode))
 
 
 def fingerprint(path: str) -> str:
     """See `VolumeFiles.fingerprint_folder`."""
-    is_small = sum(status.st_size for *_, status in _walk(Path(path))) <= _MAX_READ_BYTES
+    is_small = sum(status.st_size for status in _walk_files(Path(path))) <= _MAX_READ_BYTES
     digest = hashlib.sha256()
     for name, directory, inner_path, status in _walk(Path(path)):
         if stat.S_ISLNK(status.st_mode):
             content = f"link {os.readlink(name, dir_fd=directory)}"
+        elif stat.S_ISDIR(status.st_mode):
+            content = "directory"  # its size depends on the file system
+        elif is_small:
+            content = _hash_file(name, directory)
         else:
-            content = _hash_file(name, directory) if is_small else f"at {int(status.st_mtime)}"
-        digest.update(os.fsencode(f"{inner_path}\0{status.st_size}\0{content}\0"))
+            content = f"{status.st_size} bytes at {int(status.st_mtime)}"
+        access = _describe_access(name, directory, status)
+        digest.update(os.fsencode(f"{inner_path}\0{access}\0{content}\0"))
     return digest.hexdigest()
+
+
+def _describe_access(name: str, directory: int, status: os.stat_result) -> str:
+    """Return an entry's owner, group, mode and ACLs."""
+    words = [f"{status.st_uid}:{status.st_gid}", f"{status.st_mode:o}"]
+    for attribute in _ACL_ATTRIBUTES:
+        try:
+            acl = os.getxattr(f"/proc/self/fd/{directory}/{name}", attribute, follow_symlinks=False)
+        except OSError as error:
+            if error.errno not in (errno.ENODATA, errno.ENOTSUP):
+                raise
+        else:
+            words.append(f"{attribute}={acl.hex()}")
+    return " ".join(words)
 
 
 def _hash_file(name: str, directory: int) -> str:

@@ -3,6 +3,7 @@
 
 import os
 import socket
+import struct
 import subprocess
 from collections.abc import Iterator
 from contextlib import AbstractContextManager
@@ -107,6 +108,31 @@ async def test_a_fingerprint_has_the_content_and_not_the_times(source: Path) -> 
     assert await FILES.fingerprint_folder(str(source)) == before
     (source / "inner/file").write_text("old")
     assert await FILES.fingerprint_folder(str(source)) != before
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        "chown 5 inner/file",
+        "chgrp 5 inner",
+        "chown -h 5 link",
+        "chown 5 .",
+        "chmod o+w inner/file",
+        "chmod o+rx .",
+        "mkdir inner/empty",
+    ],
+)
+def test_a_fingerprint_has_owners_modes_and_directories(source: Path, command: str) -> None:
+    before = host_folders.fingerprint(str(source))
+    subprocess.run(command.split(), cwd=source, check=True)
+    assert host_folders.fingerprint(str(source)) != before
+
+
+def test_a_fingerprint_has_acls(source: Path) -> None:
+    before = host_folders.fingerprint(str(source))
+    entries = (struct.pack("<HHi", tag, 7, -1) for tag in (0x01, 0x04, 0x20))  # rwx for everybody
+    os.setxattr(source, "system.posix_acl_default", struct.pack("<I", 2) + b"".join(entries))
+    assert host_folders.fingerprint(str(source)) != before
 
 
 async def test_a_missing_folder_is_made_with_its_parents(source: Path, tmp_path: Path) -> None:

@@ -325,3 +325,20 @@ def test_one_operation_at_a_time_stages_a_folder_and_its_switch_can_be_repeated(
         assert list_folders(scene.other) == {FOLDER: ()}
 
     scene.play(story)
+
+
+@pytest.mark.parametrize("side", ["home", "other"])
+def test_the_same_files_are_refused_while_another_container_writes_to_them(
+    side: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    scene = Scene()
+
+    async def story() -> None:
+        await bind(scene, FOLDER)
+        scene.other.engine.directories[FOLDER] = UPLOAD
+        start_writer(getattr(scene, side), monkeypatch)
+        refused = await scene.outcome("move")
+        assert f"container stranger writes to {FOLDER}" in refused.problem
+        assert not refused.has_stopped
+
+    scene.play(story)
