@@ -206,7 +206,10 @@ class VolumeFiles(Protocol):
         ...
 
     async def stage_folder(self, root: str, name: str) -> None:
-        """As `create_staged`, with the missing parents of `root`, and with a directory `_data`."""
+        """As `create_staged`, with the missing parents of `root`, and with a directory `_data`.
+
+        If `root` exists, `_data` has its owner and mode.
+        """
         ...
 
     def open_staged_folder(self, root: str, name: str) -> AbstractContextManager[str]:

@@ -106,7 +106,8 @@ class HostFolders:
         """Raise unless the path may get the slot's files.
 
         A user has asked for a restore, so that sets any files aside, unless they may be those of
-        another slot on this node (`is_of_others`).
+        another slot on this node (`is_of_others`).  An empty start sets only the slot's own files
+        aside, however new they are.
         """
         kind = await self._files.inspect_folder(path)
         if kind not in (FolderKind.MISSING, FolderKind.EMPTY, FolderKind.FILLED):
@@ -116,10 +117,18 @@ class HostFolders:
             )
         is_home = operation.source == operation.node_id
         await self.check_unused(path, operation.task_prefixes if is_home else None)
-        is_asked_for = operation.action is Action.RESTORE and (is_home or not is_of_others)
+        restores_copy = operation.action is Action.RESTORE and not operation.starts_empty
+        is_asked_for = restores_copy and (is_home or not is_of_others)
         if kind is not FolderKind.FILLED or is_asked_for:
             return
         note = await self._read_note(path)
+        if operation.starts_empty:
+            if note.slot == operation.subject and not is_of_others:
+                return
+            raise PreconditionError(
+                f"{path} has files already, so {operation.subject} would not start empty: move "
+                "that folder away on this node, and try again"
+            )
         if note.slot != operation.subject:
             problem = "has other files already, or files with other owners or modes"
         elif newer := await self._files.find_newer(path, note.at):
@@ -173,11 +182,10 @@ class HostFolders:
                     "before Linux 5.10: stop it or upgrade the kernel, and try again"
                 )
 
-    async def stage_empty(self, operation: Operation, path: str) -> None:
-        """Stage an empty folder, if the path is missing or has what the slot once left there."""
-        kind = await self._files.inspect_folder(path)
-        is_old_copy = (await self._read_note(path)).slot == operation.subject
-        if kind is FolderKind.MISSING or (kind is FolderKind.FILLED and is_old_copy):
+    async def stage_empty(self, operation: Operation, path: str, *, is_of_others: bool) -> None:
+        """Stage an empty folder, if the path is missing or is a local folder that has files."""
+        if await self._files.inspect_folder(path) in (FolderKind.MISSING, FolderKind.FILLED):
+            await self.check_replaceable(operation, path, is_of_others=is_of_others)
             await self.stage(operation, path, 0)
         else:
             await self.leave(operation, path)

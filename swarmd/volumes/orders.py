@@ -74,6 +74,8 @@ def order_for(view: View, crypto: Crypto, node_id: str, report: Report) -> Order
         raise NotPermittedError("this node has no such work")
     if operation.phase is Phase.SWITCHING or operation.has_archive:
         return Order()
+    if operation.starts_empty:
+        return Order(folders_of_others=list_folders_of_others(view, operation, node))
     if operation.reads_mirror or operation.is_in_place or operation.stays_on_node:
         return Order()
     if operation.action is Action.MOVE:

@@ -140,7 +140,7 @@ class Step:
         if operation.phase is Phase.SWITCHING:
             await self._switch()
         elif operation.stays_on_node:
-            await self._save_or_restore_locally()
+            await self._save_or_restore_locally(order)
         elif operation.action is Action.IMPORT:
             await self._import_archive()
         elif operation.action is Action.EXPORT:
@@ -164,7 +164,7 @@ class Step:
             self.update(warnings=(*operation.warnings, *remarks))
         self.update(kept=await self._local.switch(operation))
 
-    async def _save_or_restore_locally(self) -> None:
+    async def _save_or_restore_locally(self, order: Order) -> None:
         operation = self._operation
         progress = self._track_progress()
         if operation.action is Action.SNAPSHOT:
@@ -173,7 +173,10 @@ class Step:
         if operation.starts_empty:
             await self._local.prepare(operation, 0, may_run=operation.task_prefixes)
             for path in operation.folders:
-                await self._transfers.folders.stage_empty(operation, path)
+                is_of_others = path in order.folders_of_others
+                await self._transfers.folders.stage_empty(
+                    operation, path, is_of_others=is_of_others
+                )
             return
         restore = restore_from_pool if operation.snapshot else restore_old_copies
         try:

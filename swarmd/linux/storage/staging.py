@@ -12,6 +12,7 @@ import contextlib
 import errno
 import os
 import shutil
+import stat
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 
@@ -89,7 +90,14 @@ def create_for_folder(root: str, name: str) -> None:
     with open_staged(root, name) as place:
         Path(place, _DATA).mkdir()
     with open_staged_folder(root, name) as staged:
-        Path(staged).chmod(_PUBLIC)
+        try:
+            with pin(Path(root)) as folder:
+                status = folder.stat()
+        except FileNotFoundError:
+            Path(staged).chmod(_PUBLIC)
+        else:
+            os.chown(staged, status.st_uid, status.st_gid)
+            Path(staged).chmod(stat.S_IMODE(status.st_mode))
 
 
 def is_own_entry(root: Path, name: str) -> bool:

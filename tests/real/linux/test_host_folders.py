@@ -146,6 +146,14 @@ async def test_a_missing_folder_is_made_with_its_parents(source: Path, tmp_path:
     assert target.parent.stat().st_mode & 0o777 == 0o755
 
 
+async def test_an_emptied_folder_keeps_its_owner_and_mode(source: Path) -> None:
+    await FILES.stage_folder(str(source), "run")
+    assert list_names(Path(await switch(source))) == ["inner", "link"]
+    status = source.stat()
+    assert (status.st_uid, status.st_gid, status.st_mode & 0o777) == (70, 71, 0o750)
+    assert not list_names(source)
+
+
 @pytest.mark.parametrize("renames", range(5))
 async def test_an_interrupted_switch_is_finished_and_keeps_the_former_files(
     source: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, renames: int

@@ -342,3 +342,42 @@ def test_the_same_files_are_refused_while_another_container_writes_to_them(
         assert not refused.has_stopped
 
     scene.play(story)
+
+
+def test_a_slot_does_not_start_empty_on_files_that_it_has_not_left() -> None:
+    scene = Scene()
+
+    async def story() -> None:
+        await bind(scene, FOLDER, has_volume=False)
+        scene.other.engine.directories[FOLDER] = ("outdated",)
+        scene.world.kill(scene.home, power=True)
+        await asyncio.sleep(30)
+        await scene.client.write("loss_accept", "DELETE", "db.1")
+        refused = await scene.reaches("restore", Phase.DONE, Phase.FAILED)
+        assert "would not start empty: move that folder away" in refused.problem
+        await asyncio.sleep(10)
+        assert scene.other not in scene.hosts()
+        assert scene.other.engine.directories.pop(FOLDER) == ("outdated",)
+        await scene.client.write("loss_accept", "DELETE", "db.1")
+        await scene.runs_on(scene.other)
+        assert scene.other.engine.directories[FOLDER] == ()
+
+    scene.play(story)
+
+
+def test_an_empty_start_spares_a_former_folder_that_another_slot_has_now() -> None:
+    scene = Scene()
+
+    async def story() -> None:
+        await bind(scene, FOLDER, has_volume=False)
+        await scene.outcome("move")
+        await scene.runs_on(scene.other)
+        await scene.set_node(scene.home, Labels={settings.home_label("db", 2): "yes"})
+        scene.world.kill(scene.other, power=True)
+        await asyncio.sleep(30)
+        await scene.client.write("loss_accept", "DELETE", "db.1")
+        refused = await scene.reaches("restore", Phase.DONE, Phase.FAILED)
+        assert "would not start empty" in refused.problem
+        assert list_folders(scene.home) == {FOLDER: UPLOAD}
+
+    scene.play(story)
