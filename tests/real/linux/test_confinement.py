@@ -103,7 +103,9 @@ def test_restic_is_confined_and_still_reaches_its_repository(
     script = f"""{programs.find("restic")} "$@" || exit
         case "$*" in
             *" backup "*) cat "{volume}/out/marker";;
-            *" restore "*) cat "{target}/out/marker";;
+            *" restore "*) for word; do
+                case "$word" in --target=*) cat "${{word#--target=}}/_data/out/marker";; esac
+            done;;
         esac >>{tmp_path}/log 2>&1; true"""
     install(tmp_path, monkeypatch, "restic", script)
     install(tmp_path, monkeypatch, "ssh", f"exec {server}")
