@@ -23,7 +23,10 @@ _RESERVED = {
 
 
 def check_subnets(spec: NetworkSpec) -> None:
-    """Raise InvalidArgumentError for subnets that overlap one another or a reserved range."""
+    """Raise InvalidArgumentError for subnets that overlap one another or a reserved range.
+
+    A network in the hosts' own LAN needs a subnet.  Without one, each engine would choose the same.
+    """
     subnets = [ipaddress.ip_network(config.subnet) for config in spec.ipam_configs]
     for first, other in pairwise(sorted(subnets, key=lambda subnet: (subnet.version, subnet))):
         if first.overlaps(other):
@@ -33,6 +36,11 @@ def check_subnets(spec: NetworkSpec) -> None:
             raise InvalidArgumentError(
                 f"subnet {subnet} overlaps {reserved}, which is reserved for {use}: choose another"
             )
+    if spec.driver in LAN_DRIVERS and not (subnets or spec.config_from):
+        raise InvalidArgumentError(
+            f"{spec.driver} network {spec.name} has no subnet, so tasks on different nodes could get "
+            "the same address: give it --subnet and --ip-range, or `ipam.config` in a file"
+        )
 
 
 def check_ipv6_pool(pool: ipaddress.IPv6Network) -> None:
@@ -84,9 +92,4 @@ def warnings(spec: NetworkSpec) -> Iterator[str]:
         yield (
             f"network {spec.name} derives IPv6 addresses in {ipv6[0].subnet} from the IPv4 "
             "addresses: IPv6 ranges and further IPv6 subnets have no effect"
-        )
-    if spec.driver in LAN_DRIVERS and not (spec.ipam_configs or spec.config_from):
-        yield (
-            f"tasks on different nodes may get the same address in network {spec.name}: create it "
-            "with --subnet or --config-from"
         )

@@ -68,7 +68,9 @@ async def test_a_range_of_a_node_is_refused_unless_it_covers_the_whole_pool(api:
         (("fe80::/64",), {"EnableIPv6": True}, "link-local"),
         (("fd73:7761:726d::/64",), {"EnableIPv6": True}, "WireGuard"),
         (("10.9.0.0/24", "10.9.1.0/24", "fd00::/120"), {"EnableIPv6": True}, "/119 or less"),
-        ((), {"Driver": "macvlan", "Options": {"encrypted": ""}}, "cannot encrypt"),
+        (("10.9.0.0/24",), {"Driver": "macvlan", "Options": {"encrypted": ""}}, "cannot encrypt"),
+        ((), {"Driver": "macvlan"}, "could get the same address: give it --subnet"),
+        ((), {"Driver": "ipvlan", "Attachable": True}, "could get the same address"),
     ],
 )
 async def test_a_network_that_cannot_work_is_refused(
