@@ -28,6 +28,7 @@ These modules decide, and do no I/O:
     masking      hides secrets in error messages
     faults       selects the node's faults to report
     description  builds the node's description
+    program_user  decides which user owns a container's private secrets
     records      the formats of the state files
     saving       converts tasks to the content of the state files, and back
 

@@ -180,7 +180,7 @@ class Executor:
                     if order.key in self._deadlines:
                         deadline.reschedule(asyncio.get_running_loop().time() + timeout_s)
                     await self._await_host_ports(order)
-                    return await self._dispatch(order.action)
+                    return await self._dispatch(order)
         except TimeoutError:
             return self._handle_timeout(order, timeout_s)
         except EngineError as error:
@@ -241,7 +241,8 @@ class Executor:
             case _:
                 assert_never(action)
 
-    async def _dispatch(self, action: Action) -> Outcome:
+    async def _dispatch(self, order: Order) -> Outcome:
+        action = order.action
         match action:
             case Pull():
                 return await self._pulls.bring(action)
@@ -254,24 +255,33 @@ class Executor:
             case PrepareHook() | RunHook():
                 return await self._advance_hook(action)
             case _:
-                return await self._call_engine(action)
+                return await self._call_engine(action, order)
 
-    async def _call_engine(self, action: Inspect | Start | Signal | Kill | Remove) -> Outcome:
+    async def _start(self, action: Start, task_id: TaskID, spec: ServiceSpec | None) -> Outcome:
+        container_id = action.container_id
+        obstacle = await self._check_writers(action) or await self._check_stamps(action)
+        if obstacle:
+            return obstacle
+        if self._before_start:
+            await self._before_start(container_id)
+        async with self._guard_start(container_id):
+            if self._folders:
+                await self._folders.apply(action.folders)
+                await self._folders.prepare_hidden(action.hidden_stores)
+            if spec:  # The engine reads a container's files only once all its mounts exist.
+                await self._files.assign_private_secrets(self._engine, task_id, spec, container_id)
+            await self._engine.start_container(container_id)
+        return Done()
+
+    async def _call_engine(
+        self, action: Inspect | Start | Signal | Kill | Remove, order: Order
+    ) -> Outcome:
         engine = self._engine
         match action:
             case Inspect(reference=reference):
                 return Inspected(container=await engine.inspect_container(reference))
-            case Start(container_id=container_id):
-                obstacle = await self._check_writers(action) or await self._check_stamps(action)
-                if obstacle:
-                    return obstacle
-                if self._before_start:
-                    await self._before_start(container_id)
-                async with self._guard_start(container_id):
-                    if self._folders:
-                        await self._folders.apply(action.folders)
-                        await self._folders.prepare_hidden(action.hidden_stores)
-                    await engine.start_container(container_id)
+            case Start():
+                return await self._start(action, TaskID(order.key), order.spec)
             case Signal(container_id=container_id, signal=signal):
                 await engine.kill_container(container_id, signal)
             case Kill(container_id=container_id):

@@ -7,10 +7,12 @@ restarted daemon reuses the folder without asking a manager.
 
 import logging
 import re
+import stat
 from collections.abc import Awaitable, Callable
 
 from swarmd.agent.actions import Outcome
 from swarmd.agent.masking import mask_outcome
+from swarmd.agent.program_user import ROOT, choose_owner, list_script_paths, needs_group_access
 from swarmd.errors import (
     EngineError,
     NotFoundError,
@@ -21,11 +23,12 @@ from swarmd.errors import (
 )
 from swarmd.model.assignment import PayloadData
 from swarmd.model.containers.container_options import options_of
+from swarmd.model.containers.private_secrets import read_private_targets
 from swarmd.model.ids import TaskID
 from swarmd.model.spec import ContainerSpec, ServiceSpec
 from swarmd.model.task import Task
 from swarmd.model.validation.needed_level import has_secret_variables
-from swarmd.ports import EngineInfo, MemoryFile, MemoryFiles
+from swarmd.ports import Engine, EngineInfo, MemoryFile, MemoryFiles
 from swarmd.wire.container import ContainerHost, template_fields
 from swarmd.wire.payload_files import PayloadFile, contents, payload_files
 
@@ -83,6 +86,37 @@ class TaskFiles:
             ]
             await self._memory.write(task.id, files, uid=uid, gid=gid)
         return self._memory.path(task.id)
+
+    async def assign_private_secrets(
+        self, engine: Engine, task_id: TaskID, spec: ServiceSpec, container_id: str
+    ) -> None:
+        """Give the private secrets of a container that is about to start to its program's user.
+
+        This may be repeated.  Raises SwarmError.
+        """
+        container = spec.task_template.container_spec or ContainerSpec()
+        targets = read_private_targets(container.labels)
+        if not targets:
+            return
+        program = await engine.inspect_program(container_id)
+        passwd = await engine.read_text(container_id, "/etc/passwd")
+        texts = [await engine.read_text(container_id, path) for path in list_script_paths(program)]
+        scripts = [text for text in texts if text.startswith("#!")]
+        owner = choose_owner(container, program, passwd, scripts)
+        group_mode = stat.S_IRGRP if owner != ROOT and needs_group_access(container, program) else 0
+        info = self._get_engine_info()
+        assert info is not None, "a container exists only once the engine has answered"
+        root_uid, _ = container_root(info)
+        try:
+            for file in payload_files(container):
+                if file.kind == "secret" and file.target_name in targets and file.uid == ROOT:
+                    await self._memory.set_owner(
+                        task_id, file.stored_as, uid=root_uid + owner, mode=file.mode | group_mode
+                    )
+        except OSError as error:
+            raise EngineError(
+                500, f"cannot set the owner of the task's secrets: {error}"
+            ) from error
 
     async def for_variables(self, task: Task, spec: ServiceSpec) -> dict[str, bytes]:
         """Read the secrets to fill into the task's variables or commands, by target name.

@@ -23,8 +23,8 @@ from swarmd.agent.actions import (
 )
 from swarmd.lib.gotemplate.functions import escape_all
 from swarmd.lib.gotemplate.literals import from_utf8, quoted
+from swarmd.lib.redact import HIDDEN
 
-HIDDEN = "(hidden)"
 #: Shorter secrets are not masked, because they occur in texts by chance.
 _MIN_CHARS = 4
 #: Long runs of letters and digits in a secret are masked too.  A shell may split a value and quote

@@ -88,7 +88,7 @@ class Readiness:
             self._required_passes = (
                 min(2 * self._required_passes, MOST_PASSES) if is_flapping else 1
             )
-        return f"{NOT_READY}: {failure} ({self._probe.url})"
+        return f"{NOT_READY}: {failure} ({_without_query(self._probe.url)})"
 
 
 class Liveness:
@@ -112,7 +112,7 @@ class Liveness:
         self._failures = self._failures + 1 if failure and is_counted else 0
         if self._failures < probe.retries:
             return None
-        reason = f"{NOT_LIVE}: {failure} ({probe.url})"
+        reason = f"{NOT_LIVE}: {failure} ({_without_query(probe.url)})"
         if not self._has_passed:
             reason += (
                 f"; it never passed in its start-period of {duration_text(probe.start_period)}"
@@ -160,3 +160,8 @@ def slow_start_ends_at(local: Local, container: Container) -> Timestamp:
 def describe_slow_start(local: Local) -> str:
     """Return the error of an unhealthy task that is still within its start deadline."""
     return f"{NOT_HEALTHY}, and has {local.spec.labels[START_DEADLINE]} to start ({START_DEADLINE})"
+
+
+def _without_query(url: str) -> str:
+    """Drop a URL's query, which may hold a token, for an error."""
+    return url.partition("?")[0]

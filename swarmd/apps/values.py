@@ -19,7 +19,6 @@ from swarmd.compose.reading.budget import Budget
 from swarmd.compose.reading.interpolate import TemplateError, substitute_as_compose
 from swarmd.errors import InvalidArgumentError
 from swarmd.lib.printable import quote_word
-from swarmd.lib.redact import CONFIDENTIAL_NAME
 from swarmd.model.generators import parse_generator
 
 DOMAIN = "${domain}"
@@ -28,8 +27,12 @@ _REFERENCE = re.compile(r"\$\{([^${}]+)\}")
 _RANDOM = {"password": ("password", 16), "base64": ("base64", 32), "hash": ("hex", 8)}
 _SECRET_GENERATORS = frozenset({*_RANDOM, "uuid", "jwt"})
 _URL_WITH_PASSWORD = re.compile(r"://[^\s:/]*:\S+@|https?://[^\s/]+@")
-#: Matches more names than plans hide, because a needless secret costs little.
-_PASSWORD_NAME = re.compile(rf"{CONFIDENTIAL_NAME.pattern}|pass$|key$|salt|dsn", re.IGNORECASE)
+#: The parameters that an app keeps in secrets.  It errs towards more, because a secret costs little.
+_PASSWORD_NAME = re.compile(
+    r"passw|passphrase|secret|token|credential|(basic|digest)_?auth|(api|private|access)_?key|pwd?$"
+    r"|(?<![a-z])(keys?|pass)(?![a-z])|customrequestheaders\.|pass$|key$|salt|dsn",
+    re.IGNORECASE,
+)
 _TOKEN_LIFETIME_S = 20 * 365 * 24 * 3600
 _EMAIL = "admin@example.com"
 _PORTS = range(20000, 30000)

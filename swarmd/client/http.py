@@ -373,6 +373,11 @@ def path(*parts: str) -> str:
     return "/" + "/".join(map(quoted, parts))
 
 
+def ask_for_values(is_wanted: bool) -> dict[str, str]:
+    """Return the query with which a plan or the history shows the values of variables."""
+    return {"values": "1"} if is_wanted else {}
+
+
 def filters(values: Mapping[str, list[str]]) -> dict[str, str]:
     """The `filters` query parameter of a list request."""
     return {"filters": json.dumps(values)} if values else {}

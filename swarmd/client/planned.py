@@ -10,7 +10,7 @@ import warnings
 from collections import deque
 from collections.abc import Callable, Iterator, Mapping, Sequence
 
-from swarmd.client.http import ApiError, Client, Json, Request, Response, path
+from swarmd.client.http import ApiError, Client, Json, Request, Response, ask_for_values, path
 from swarmd.errors import SwarmError
 from swarmd.lib.advice import Advice, decode_advice, merge_steps
 from swarmd.model.storage.writers import describe_taken_network
@@ -110,9 +110,10 @@ class PlannedClient(Client):
         """The recorded writes, as a part of a request's body."""
         return {"Requests": self._written, "Seed": self._seed}
 
-    def outcome(self, needs_of: str = "") -> Json:
+    def outcome(self, needs_of: str = "", *, with_values: bool = False) -> Json:
         """The daemon's forecast for all recorded writes, with the new `Needs` of a named stack."""
-        return self._plan(self._written, {"needs-of": needs_of} if needs_of else {})
+        query = {"needs-of": needs_of} if needs_of else {}
+        return self._plan(self._written, query | ask_for_values(with_values))
 
     def whatif(self, query: Mapping[str, str]) -> Json:
         """Where tasks would run after all recorded writes and the changes in `query`."""
@@ -122,16 +123,22 @@ class PlannedClient(Client):
         return forecast
 
     def save(
-        self, stack: str, files: Sequence[Json], warn: Callable[[str], None] = warnings.warn
+        self,
+        stack: str,
+        files: Sequence[Json],
+        warn: Callable[[str], None] = warnings.warn,
+        *,
+        with_values: bool = False,
     ) -> Json:
         """Return the `outcome`, and let the cluster keep the plan.  Warn if it cannot."""
         body = {**self.describe_writes(), "Files": files, "Warnings": self.warnings}
+        query = ask_for_values(with_values)
         try:
-            answer = super().call("POST", path("swarmd", "stacks", stack, "plan"), body=body)
+            answer = super().call("POST", path("swarmd", "stacks", stack, "plan"), query, body=body)
         except ApiError as error:
             reason = "this swarmd is too old" if error.is_not_found else error.message
             warn(f"The plan was not saved: {reason}")
-            return self.outcome()
+            return self.outcome(with_values=with_values)
         forecast: Json = json.loads(answer.read())
         return forecast
 

@@ -146,6 +146,8 @@ async def specs(client: Client, service: str) -> Json:
 async def history(client: Client, user: User, query: Mapping[str, str]) -> Json:
     """A page of events.  Changed fields and refusals quote specs, which need the role operate."""
     filters = {key: query.get(key, "") for key in ("object", "node", "kind", "before")}
+    if user.role.includes(UserRole.OPERATE):
+        filters["values"] = query.get("values", "")
     page: Json = await client.get("/swarmd/history", {**filters, "limit": str(_EVENTS_PER_PAGE)})
     if not user.role.includes(UserRole.OPERATE):
         page["Events"] = [_without_specs(event) for event in page["Events"]]

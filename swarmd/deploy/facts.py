@@ -85,7 +85,7 @@ class ClientFacts:
         query = ImageQuery(
             Image=image, Service=service, Constraints=constraints, Policy=PullPolicy.NEVER
         )
-        return query_image(self.client, stack, query, self.logins)
+        return query_image(self.client, stack, query, None)
 
     def find_declared_volumes(self, stack: str, service: str, image: str) -> list[str] | None:
         query = ImageQuery(Image=image, Service=service, Policy=PullPolicy.NEVER)
@@ -234,7 +234,8 @@ def query_image(
     client: Client, stack: str, query: ImageQuery, logins: Logins | None
 ) -> list[answers.NodeImage]:
     """Have the nodes pull an image, unless the query's policy is never, and return their results."""
-    headers = logins(query["Image"]) if logins else None
+    may_pull = query["Policy"] is not PullPolicy.NEVER
+    headers = logins(query["Image"]) if logins and may_pull else None
     answer = post_with_retry(
         client, path("swarmd", "stacks", stack, "pull"), query, headers=headers
     )

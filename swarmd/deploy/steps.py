@@ -29,6 +29,7 @@ from swarmd.deploy.commit import TOO_LARGE_WARNING, Commit
 from swarmd.deploy.followed import keep_followed_image
 from swarmd.deploy.messages import SILENT, Messages
 from swarmd.deploy.remove import remove_all
+from swarmd.deploy.request import select_login
 from swarmd.deploy.revision import Deployment, has_progress
 from swarmd.errors import ErrorCode, PreconditionError, SwarmError
 from swarmd.lib.printable import in_lines
@@ -399,6 +400,8 @@ class _Deployer:
         return cast("answers.Image | None", self._client.find(path("images", name, "json")))
 
     def _auth_headers(self, spec: api.ServiceSpec) -> dict[str, str]:
+        if self._specs.is_compose:
+            return select_login(self._logins, spec)
         if self._logins is None:
             return {}
         return self._logins(spec["TaskTemplate"]["ContainerSpec"]["Image"])

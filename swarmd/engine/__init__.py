@@ -18,6 +18,7 @@ _image_holders      protects images from prunes
 _volume_holder      protects volumes from prunes
 _idle_program       the program that the volumes' holder runs (pure)
 _removal            removes images and partial pulls from a full disk
+_container_files    reads small files of a container
 _layers             moves a container's own files to its successor
 compose             reads what Docker Compose has created
 _installed          reads the written files and the image of a container of Docker Compose

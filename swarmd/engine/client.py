@@ -24,7 +24,16 @@ from urllib.parse import quote
 
 import msgspec
 
-from swarmd.engine import _image_holders, _installed, _layers, _removal, compose, observe, volumes
+from swarmd.engine import (
+    _container_files,
+    _image_holders,
+    _installed,
+    _layers,
+    _removal,
+    compose,
+    observe,
+    volumes,
+)
 from swarmd.engine._incomplete_images import IncompleteImages
 from swarmd.engine._volume_holder import VolumeHolder
 from swarmd.engine.archive import DIGEST
@@ -48,7 +57,7 @@ from swarmd.ports import (
     Volume,
 )
 from swarmd.ports.compose import ComposeContainer, Writes
-from swarmd.ports.engine import EngineImage, Exec, Writer
+from swarmd.ports.engine import EngineImage, Exec, Program, Writer
 
 #: From this version on, the content type of a log tells whether it is framed.
 _LOG_CONTENT_TYPE_SINCE = ApiVersion(1, 42)
@@ -132,6 +141,14 @@ class DockerEngine:
     async def inspect_container(self, reference: str) -> Container | None:
         """Inspect a container by id or name.  Return None if it does not exist."""
         return await self._inspect(f"/containers/{_quote(reference)}/json", observe.container)
+
+    async def inspect_program(self, container_id: str) -> Program:
+        """See `Engine.inspect_program`."""
+        return observe.program(await self._calls.call("GET", f"/containers/{container_id}/json"))
+
+    async def read_text(self, container_id: str, path: str) -> str:
+        """See `Engine.read_text`."""
+        return await _container_files.read_text(self._calls, container_id, path)
 
     async def create_container(
         self, name: str, body: bytes, on_warning: Callable[[str], None] | None = None

@@ -20,7 +20,7 @@ from swarmd.ports import (
     EngineNetwork,
     Timestamp,
 )
-from swarmd.ports.engine import ContainerMount, EngineImage, Exec
+from swarmd.ports.engine import ContainerMount, EngineImage, Exec, Program
 from swarmd.wire.times import parse_rfc3339
 
 S = TypeVar("S")
@@ -72,6 +72,18 @@ class _Config(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     stop_signal: str = ""
     tty: bool = False
     labels: dict[str, str] | None = None
+
+
+class _ProgramConfig(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
+    user: str = ""
+    env: list[str] | None = None
+    working_dir: str = ""
+
+
+class _Program(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
+    path: str = ""
+    args: list[str] | None = None
+    config: _ProgramConfig = _ProgramConfig()
 
 
 class _IPAMConfig(msgspec.Struct, frozen=True, kw_only=True):
@@ -329,6 +341,18 @@ def identifier(data: bytes) -> str:
 def list_warnings(data: bytes) -> list[str]:
     """Return the `Warnings` in the response to a create."""
     return decoded(data, _Warned).warnings or []
+
+
+def program(data: bytes) -> Program:
+    """Parse how a container starts, from `GET /containers/{id}/json`."""
+    inspected = decoded(data, _Program)
+    assignments = (line.partition("=") for line in inspected.config.env or ())
+    return Program(
+        user=inspected.config.user,
+        command=(inspected.path, *(inspected.args or ())),
+        variables={name: value for name, _, value in assignments},
+        working_dir=inspected.config.working_dir,
+    )
 
 
 def execution(data: bytes) -> Exec:

@@ -12,6 +12,7 @@ forecast      predicts the effect of changes
 fast_forward  shortens long updates in a forecast
 differences   compares the states before and after, object by object
 fields        shows specs as Compose keys
+hiding        hides the values of variables, commands, labels and options
 history       searches the history, and rebuilds past states
 event_text    describes the history's events and reasons
 runs          reads the runs of a job from the history

@@ -30,7 +30,7 @@ from swarmd.store.view import View
 class FieldChange(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     """A changed key of a spec.  A value is None where the key is absent.
 
-    For an item of a list, the value is the item's own text.
+    For an item of a list, the value is the item's own text.  Values may be credentials: see `hiding`.
     """
 
     field: str
@@ -215,7 +215,7 @@ def field_changes(kind: str, was: Fields | None, is_: Fields | None) -> tuple[Fi
         is_ = {key: text for key, text in is_.items() if defaults.get(key) != text}
         was = {}
     return tuple(
-        FieldChange(field=key[0], before=fields.shown(was, key), after=fields.shown(is_, key))
+        FieldChange(field=key[0], before=fields.get_text(was, key), after=fields.get_text(is_, key))
         for key in sorted({**was, **is_}, key=_sort_key)
         if was.get(key) != is_.get(key)
     )

@@ -8,6 +8,7 @@ import msgspec
 from swarmd.dispatcher.scheduler.quota import quota_text
 from swarmd.explain import fields
 from swarmd.explain.differences import FieldChange, field_changes
+from swarmd.explain.hiding import hide_quoted_values, hide_values
 from swarmd.lib.golang import duration_text
 from swarmd.model.base import docker_name
 from swarmd.model.cluster import Quota
@@ -154,10 +155,16 @@ def reason_text(reason: Reason, removed_hostname: str = "") -> str:
     return REASONS[reason.cause].format(reason.subject)
 
 
-def shown(view: View, event: Event, hostnames: Mapping[str, str] | None = None) -> ShownEvent:
+def shown(
+    view: View,
+    event: Event,
+    hostnames: Mapping[str, str] | None = None,
+    *,
+    with_values: bool = False,
+) -> ShownEvent:
     """Describe an event.  The view supplies the names of networks and new nodes.
 
-    `hostnames` has those of removed nodes, by id.
+    `hostnames` has those of removed nodes, by id.  Free text is hidden unless `with_values` is set.
     """
     hostnames = hostnames or {}
     if not event.subject.hostname and (hostname := hostnames.get(event.subject.node_id)):
@@ -174,6 +181,12 @@ def shown(view: View, event: Event, hostnames: Mapping[str, str] | None = None) 
     if after and getattr(before, "spec", None) != getattr(after, "spec", None):
         old_fields = fields_of(view, before) if before else None
         changes = field_changes(subject.kind, old_fields, fields_of(view, after))
+    description = event_text(event)
+    if not with_values:
+        if error := _get_error(after):
+            hidden = hide_quoted_values(view, subject.service_id or subject.id, error)
+            description = description.replace(error, hidden)
+        changes = hide_values(subject.kind, changes)
     if after is None:
         action = "remove"
     elif before:
@@ -193,10 +206,21 @@ def shown(view: View, event: Event, hostnames: Mapping[str, str] | None = None) 
         principal=event.principal,
         **msgspec.structs.asdict(subject),
         action=action,
-        text=event_text(event),
+        text=description,
         fields=changes,
         reason=shown_reason,
     )
+
+
+def _get_error(summary: Summary | None) -> str:
+    """Return the part of a summary that may quote a program or the engine."""
+    match summary:
+        case TaskSummary(error=error) | OperationSummary(problem=error):
+            return error
+        case ServiceSummary(update_message=message):
+            return message
+        case _:
+            return ""
 
 
 def fields_of(view: View, summary: Summary) -> fields.Fields:

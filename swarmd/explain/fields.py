@@ -13,7 +13,6 @@ from collections.abc import Callable, Iterator, Mapping
 from typing import Any, TypeAlias
 
 from swarmd.lib.golang import duration_text, number_text, size_text
-from swarmd.lib.redact import CONFIDENTIAL_NAME
 from swarmd.model.history import NetworkSummary, NodeSummary, PayloadSummary
 from swarmd.model.network import Network
 from swarmd.model.networking.port_addresses import HOST_IP, bracketed, from_label
@@ -42,26 +41,6 @@ _MIN_RANGE_PORTS = 10
 #: The prefix of the labels that `stack deploy` adds for its own use.
 _STACK_LABEL_PREFIX = "com.docker.stack."
 _WORD_BOUNDARY = re.compile(r"(?<=[a-z])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z])")
-#: What comes before the password in a URL: `://USER:`, or `://` before a token.
-_BEFORE_PASSWORD = re.compile(r"://[^:/\s]*+:|https?://(?=[^:/@]++@)")
-#: What follows the password in an address of Go's MySQL driver, which has no scheme.
-_MYSQL = re.compile(r"@(?:tcp[46]?|unix)\(|@[/(]")
-#: Keys below which users choose the names.
-_FREE_NAMES = ("environment.", "labels.", "deploy.labels.", "logging.options.", "driver_opts.")
-#: Matches the start of `NAME=VALUE`, `"NAME": "VALUE"` or `--NAME VALUE`.
-_ASSIGNMENT = re.compile(r"""(?<![\w.-])(?:[\w.-]++(?==|": ")|--[\w.-]++(?= [^-]))(?:=|": | )""")
-#: Matches the value of such an assignment.
-_VALUE = re.compile(r""""(?:\\.|[^"\\])*"|'[^']*'|(?:\$\([^)]*\)|`[^`]*`|[^\s"'])+""")
-#: Values that only say where the password is: a secret or its file, a shell's variable, a file's content.
-_POINTER = re.compile(
-    r"""("?)(?:/run/secrets/[\w./-]+|\$[A-Z_]+|\$\{\w+\}|\$\((?:cat |< ?)[\w./$"{}-]+\)|`cat [\w./-]+`)\1;?"""
-    r"""|"?\{\{ ?secret \\?"[\w./-]+\\?"(?: ?\| ?urlquery)? ?\}\}"?"""
-)
-#: Under a name such as POSTGRES_PASSWORD_FILE or --key-path, any path only says where the password
-#: is.
-_FILE_NAME_SUFFIX = re.compile(r"(file|path|dir)$", re.IGNORECASE)
-_PATH = re.compile(r'"?\.?/[\w./-]+"?')
-_HIDDEN = "(hidden)"
 _ADDED_BY_CLIENTS = frozenset({"TaskTemplate.Runtime", "TaskTemplate.Placement.Platforms", "Name"})
 
 
@@ -101,50 +80,12 @@ def of_payload(payload: Payload | PayloadSummary) -> Fields:
     return {("content", ""): f"revision {payload.revision}", **driver, **generator, **labels}
 
 
-def shown(of: Fields, key: tuple[str, str]) -> str | None:
-    """A field's text, or None if absent.  Credentials are hidden: plans get pasted into logs."""
+def get_text(of: Fields, key: tuple[str, str]) -> str | None:
+    """A field's text, or None if absent.  For an item of a list, that is the item."""
     if key not in of:
         return None
-    name, item = key
-    if name.startswith(_FREE_NAMES) and of[key] and CONFIDENTIAL_NAME.search(name):
-        return of[key] if _is_pointer(name, of[key]) else _HIDDEN
-    text = re.sub(r"\S+", lambda word: _hide_url_password(word[0]), item or of[key])
-    return text if name.startswith("deploy.placement.") else _without_passwords(text)
-
-
-def _hide_url_password(word: str) -> str:
-    """Hide from the colon after the user to the last `@`: a password may have any character."""
-    end = word.rfind("@")
-    if end < 0:
-        return word
-    prefix = _BEFORE_PASSWORD.search(word, 0, end + 1)
-    if prefix:
-        start = prefix.end()
-    elif _MYSQL.search(word):
-        start = word.find(":", 0, end) + 1
-    else:
-        start = 0
-    return f"{word[:start]}{_HIDDEN}{word[end:]}" if 0 < start < end else word
-
-
-def _is_pointer(name: str, value: str) -> bool:
-    return bool(
-        _POINTER.fullmatch(value) or (_FILE_NAME_SUFFIX.search(name) and _PATH.fullmatch(value))
-    )
-
-
-def _without_passwords(text: str) -> str:
-    """Hide the values of confidential names within commands, options and connection strings."""
-    parts = []
-    end = 0
-    for name in _ASSIGNMENT.finditer(text):
-        word = name[0].rstrip('=": ')
-        is_confidential = name.start() >= end and CONFIDENTIAL_NAME.search(word)
-        value = _VALUE.match(text, name.end()) if is_confidential else None
-        if value and not _is_pointer(word, value[0]):
-            parts += [text[end : name.end()], _HIDDEN]
-            end = value.end()
-    return "".join([*parts, text[end:]])
+    _name, item = key
+    return item or of[key]
 
 
 def _walk(view: View, value: Any, path: str, key: str) -> _FieldEntries:

@@ -98,7 +98,7 @@ def explain_task(view: View, task: Task, history: Sequence[Event] = ()) -> TaskE
 
 
 def _to_slot_event(view: View, event: Event, hostnames: Mapping[str, str]) -> SlotEvent:
-    entry = shown(view, event, hostnames)
+    entry = shown(view, event, hostnames, with_values=True)  # errors as in `service ps`
     text = f"{entry.text}, because {entry.reason.text}" if entry.reason else entry.text
     return SlotEvent(time=rfc3339(event.time), task=TaskID(event.subject.id), text=text)
 

@@ -1,13 +1,7 @@
 """Hides secret fields in a record's repr, so that it is safe in logs and errors."""
 
-import re
-
-#: Names that suggest a password, a token or a key.
-CONFIDENTIAL_NAME = re.compile(
-    r"passw|passphrase|secret|token|credential|(basic|digest)_?auth|(api|private|access)_?key|pwd?$"
-    r"|(?<![a-z])(keys?|pass)(?![a-z])|customrequestheaders\.",
-    re.IGNORECASE,
-)
+#: What users see in place of a value that may be a credential.
+HIDDEN = "(hidden)"
 
 
 def redacted(record: object, *hidden: str) -> str:

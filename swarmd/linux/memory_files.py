@@ -75,6 +75,10 @@ class MountedFiles:
         """See `MemoryFiles`."""
         return await self.run(partial(self._read, _check_name(folder), _check_name(name)))
 
+    async def set_owner(self, folder: str, name: str, *, uid: int, mode: int) -> None:
+        """See `MemoryFiles`."""
+        await self.run(partial(self._set_owner, _check_name(folder), _check_name(name), uid, mode))
+
     async def list(self) -> Sequence[str]:
         """See `MemoryFiles`."""
         return sorted({name.lstrip(".") for name in await self.run(self._list_names)})
@@ -152,6 +156,15 @@ class MountedFiles:
             os.fdopen(os.open(name, _OPEN_FILE, dir_fd=inside), "rb") as file,
         ):
             return file.read()
+
+    def _set_owner(self, folder: str, name: str, uid: int, mode: int) -> None:
+        with (
+            _closing(self._open_or_mount_root()) as root,
+            _closing(os.open(folder, _OPEN_FOLDER, dir_fd=root)) as inside,
+            _closing(os.open(name, _OPEN_FILE, dir_fd=inside)) as file,
+        ):
+            os.fchown(file, uid, -1)
+            os.fchmod(file, mode)
 
     def _remove(self, folder: str) -> None:
         root = self._open_root()

@@ -5,6 +5,7 @@ from typing import Protocol
 
 import msgspec
 
+from swarmd.lib.redact import redacted
 from swarmd.ports.clock import Timestamp
 from swarmd.ports.compose import ComposeContainer, Writes
 
@@ -74,6 +75,21 @@ class Container(msgspec.Struct, frozen=True, kw_only=True):
     ports: tuple[tuple[str, int, int], ...] = ()
     #: the volumes and the host's folders that it can write to
     mounts: tuple[ContainerMount, ...] = ()
+
+
+class Program(msgspec.Struct, frozen=True, kw_only=True):
+    """How a container starts its first process, with what its image has set."""
+
+    #: `USER` or `USER:GROUP`, by name or number; empty means root
+    user: str = ""
+    #: the entrypoint, followed by its arguments
+    command: tuple[str, ...] = ()
+    variables: Mapping[str, str] = {}
+    working_dir: str = ""
+
+    def __repr__(self) -> str:
+        """Without the command and the variables, which may hold secrets."""
+        return redacted(self, "command", "variables")
 
 
 class Exec(msgspec.Struct, frozen=True, kw_only=True):
@@ -254,6 +270,14 @@ class Engine(Protocol):
 
     async def inspect_container(self, reference: str) -> Container | None:
         """Inspect a container by id or name.  Return None if there is none (404)."""
+        ...
+
+    async def inspect_program(self, container_id: str) -> Program:
+        """Return how the container starts its first process."""
+        ...
+
+    async def read_text(self, container_id: str, path: str) -> str:
+        """Return a small file of a container that need not run, or "" if it has no such file."""
         ...
 
     async def create_container(

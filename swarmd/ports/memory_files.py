@@ -47,6 +47,10 @@ class MemoryFiles(Protocol):
         """Return the content of one file."""
         ...
 
+    async def set_owner(self, folder: str, name: str, *, uid: int, mode: int) -> None:
+        """Give one file another owner and mode.  Its group stays."""
+        ...
+
     async def list(self) -> Sequence[str]:
         """Return all folders, including those that a crash left unfinished."""
         ...

@@ -12,8 +12,9 @@ from functools import partial
 
 from swarmd.agent.files import read_secrets
 from swarmd.agent.local import Local
-from swarmd.agent.masking import HIDDEN, mask
+from swarmd.agent.masking import mask
 from swarmd.errors import ProgramError
+from swarmd.lib.redact import HIDDEN
 from swarmd.ports import MemoryFiles
 
 #: Matches what `swarmd pipe` writes before the last bytes of the command's output, and the remains

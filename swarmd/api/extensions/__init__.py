@@ -36,6 +36,7 @@ users tokens   accounts, and the credentials of the remote API
 reveal         shows the value of a generated secret
 doctor         diagnoses hosts, also outside a swarm
 doctor_report  builds the doctor's response
+_values        hides the values of variables, unless the caller asks for them
 _homes         chooses the nodes for a project's data
 _left_data     finds the data that a slot has left on another node
 _chosen_copy   returns a sticky slot to a node's copy, which changes its home

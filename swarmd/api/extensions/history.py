@@ -15,11 +15,13 @@ import msgspec
 from swarmd.api import respond
 from swarmd.api.access.ownership import sees_event
 from swarmd.api.cluster import Call, CallHandler
+from swarmd.api.extensions._values import shows_values
 from swarmd.api.message import Request, Response
 from swarmd.api.read import read_number, read_time
 from swarmd.api.writes.levels import check_level
 from swarmd.errors import BadRequestError
 from swarmd.explain.event_text import ShownEvent, shown
+from swarmd.explain.hiding import hide_quoted_values
 from swarmd.explain.history import EventQuery, Objects, rewind, search
 from swarmd.explain.runs import beginnings, runs
 from swarmd.explain.timeline import find_deployments, find_past_tasks
@@ -68,13 +70,14 @@ async def events(call: Call) -> Response:
     if limit > MAX_LIMIT:
         raise BadRequestError(f"limit is at most {MAX_LIMIT}: use before to get older events")
     query = _read_query(call.request)
+    with_values = shows_values(call.request)
     if call.rights.stacks:
         query = msgspec.structs.replace(query, is_seen=partial(sees_event, view, call.rights))
     selected = await newest(view, query, limit + 1)
     hostnames = await _find_removed_hostnames(view, selected)
     described = []
     for count, event in enumerate(selected[-limit:], 1):
-        entry = shown(view, event, hostnames)
+        entry = shown(view, event, hostnames, with_values=with_values)
         described.append(entry if call.rights.sees_specs else _without_specs(entry))
         if count % _EVENTS_PER_TURN == 0:
             await asyncio.sleep(0)
@@ -181,6 +184,7 @@ async def state(call: Call) -> Response:
     start = view.object_history.complete_since or view.time
     if at < start:
         raise BadRequestError(f"the history begins at {rfc3339(start)}: name a later time")
+    with_values = shows_values(call.request)
     objects: Objects = {}
     for _ in rewind(view, at, objects):
         await asyncio.sleep(0)
@@ -196,6 +200,8 @@ async def state(call: Call) -> Response:
         )
         if subject.kind in rows and query.selects(placed):
             details = _describe_object(placed, summary, running, with_labels=call.rights.sees_specs)
+            if isinstance(summary, TaskSummary) and summary.error and not with_values:
+                details["Error"] = hide_quoted_values(view, subject.service_id, summary.error)
             rows[subject.kind].append({"ID": subject.id, "Name": subject.name, **details})
         if count % _OBJECTS_PER_TURN == 0:
             await asyncio.sleep(0)

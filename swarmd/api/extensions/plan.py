@@ -16,6 +16,7 @@ from swarmd.api.access.roles import check_role
 from swarmd.api.access.stack_needs import StackNeed, list_new_needs
 from swarmd.api.access.writes import check_own_needs
 from swarmd.api.cluster import Call, CallHandler, Cluster, Decide
+from swarmd.api.extensions._values import hide_unasked
 from swarmd.api.message import Request, Response
 from swarmd.api.read import read_json
 from swarmd.api.writes.policies import check_refusals
@@ -26,7 +27,6 @@ from swarmd.explain.differences import Difference, beyond, differences
 from swarmd.explain.fast_forward import fast_forwarded
 from swarmd.explain.forecast import HORIZON, Forecast
 from swarmd.model.ids import RequestID, id_from
-from swarmd.model.user import Rights
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change
 from swarmd.store.store import check_fits
@@ -150,7 +150,7 @@ class Planning:
             return respond.json(Planned(answers=answers))
         needs = _list_needs(call, before, forecast)
         predicted, is_exact = await _predict_outcome(before, now, forecast)
-        seen = seen_differences(before, call.rights, predicted)
+        seen = seen_differences(before, call.request, predicted)
         return respond.json(
             Planned(answers=answers, differences=seen, is_exact=is_exact, needs=needs)
         )
@@ -238,13 +238,14 @@ async def forecast_of(
     return await _predict_outcome(view, now, forecast)
 
 
-def seen_differences(view: View, rights: Rights, found: Sequence[Difference]) -> list[Difference]:
-    """Return the differences, without the consequences for stacks that the caller does not see."""
-    return [
+def seen_differences(view: View, request: Request, found: Sequence[Difference]) -> list[Difference]:
+    """Return the differences for a response, without consequences for stacks that it may not name."""
+    visible = (
         difference
         for difference in found
-        if difference.action or sees_named(view, rights, difference.kind, difference.name)
-    ]
+        if difference.action or sees_named(view, request.rights, difference.kind, difference.name)
+    )
+    return hide_unasked(request, visible)
 
 
 def _decode(body: bytes) -> _Body:

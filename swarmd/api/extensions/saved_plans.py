@@ -88,7 +88,7 @@ class SavedPlans:
         author = None if call.rights.is_root else call.request.caller
         changes = (await self._combine_writes(call, body, version, author))(view, now)
         differences, is_exact = await forecast_of(view, now, changes)
-        differences = seen_differences(view, call.rights, differences)
+        differences = seen_differences(view, call.request, differences)
         answer = {"ID": "", "Differences": differences, "IsExact": is_exact}
         if not any(difference.action for difference in differences):
             return respond.json(answer)

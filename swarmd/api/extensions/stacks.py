@@ -15,6 +15,7 @@ from msgspec.structs import replace
 
 from swarmd.api import respond
 from swarmd.api.cluster import Call, CallHandler
+from swarmd.api.extensions._values import hide_unasked
 from swarmd.api.extensions.plan import forecast_of, seen_differences
 from swarmd.api.message import Response
 from swarmd.api.read import read_json
@@ -138,7 +139,7 @@ async def diff(call: Call) -> Response:
     second = _find_numbered(view, stack, query.get("to", "")).number
     from_text = query.get("from") or str(second - 1)
     first = 0 if from_text == "0" else _find_numbered(view, stack, from_text).number
-    differences = list(compared(view, stack, first, second))
+    differences = hide_unasked(call.request, compared(view, stack, first, second))
     return respond.json({"From": first, "To": second, "Differences": differences})
 
 
@@ -158,7 +159,7 @@ async def plan_rollback(call: Call) -> Response:
     return respond.json(
         {
             "To": target.number,
-            "Differences": seen_differences(view, call.rights, differences),
+            "Differences": seen_differences(view, call.request, differences),
             "IsExact": is_exact,
             "Images": sorted(set(decision.images)),
             "Warnings": warnings,

@@ -23,13 +23,14 @@ from swarmd.cli.commands.stack.wait import wait_for
 from swarmd.cli.commands.status import describe_missing_backups
 from swarmd.cli.flags.parse import positive_duration
 from swarmd.cli.plan.differences import objects
+from swarmd.cli.plan.dry_run import show_values_flag
 from swarmd.cli.plan.run import CHANGES, print_lines, show
 from swarmd.client.files import text
 from swarmd.client.http import Client
 from swarmd.client.polling import retry
 from swarmd.deploy.commit import repeat_while_outdated
 from swarmd.deploy.facts import look_at
-from swarmd.deploy.messages import Messages
+from swarmd.deploy.messages import SILENT, Messages
 from swarmd.deploy.request import Request
 from swarmd.deploy.revision import Deployment
 from swarmd.deploy.up import addresses
@@ -62,6 +63,7 @@ def _deploy_flags(function: Function) -> Function:
         switch("--new-passwords", text="Generate the passwords that the template has added"),
         switch("--abandon-data", text="Go on without the volumes that the template has dropped"),
         switch("--dry-run", text="Only show the plan; the exit status is 2 if it has changes"),
+        show_values_flag,
         switch("-d", "--detach", text="End when the new tasks run"),
         click.option("--timeout", type=duration, help='Wait at most this long ("10m")'),
         click.option("--node", help='Run the whole app on this node from now on; "" ends that'),
@@ -188,12 +190,15 @@ def _try_deploy(client: Client, app: apps.App, request: Request, flags: Mapping[
 
     with apps.plan_app(client, app, request, _ESCAPED_MESSAGES.warn) as plan:
         _print_plan(plan)
+        outcome = plan.outcome
+        if flags["show_values"]:
+            outcome = plan.project.preview(SILENT.warn).outcome(with_values=True)
         if flags["dry_run"]:
-            status = show(plan.outcome, is_json=False)
+            status = show(outcome, is_json=False)
             plan.check(flags["allow"])
             return CHANGES if plan.project.tasks.starts_services else status
         if not plan.app.is_new:
-            print_lines(objects(plan.outcome["Differences"]))
+            print_lines(objects(outcome["Differences"]))
         plan.deploy(flags["allow"], _ESCAPED_MESSAGES, wait)
     _print_result(client, app)
     return 0

@@ -12,7 +12,9 @@ from swarmd.cli.command import Session, command, repeated, switch
 from swarmd.cli.flags import parse
 from swarmd.cli.format.tables import Json, natural_key, parse_time, table
 from swarmd.cli.format.tasks import last_lines_hint, tells_of_failure
-from swarmd.client.http import Client
+from swarmd.cli.plan.differences import HIDDEN_VALUES_HINT, describe_change, has_hidden_values
+from swarmd.cli.plan.dry_run import show_values_flag
+from swarmd.client.http import Client, ask_for_values
 from swarmd.errors import InvalidArgumentError
 from swarmd.lib.printable import one_line
 from swarmd.model.names import shorten_built_images
@@ -59,6 +61,7 @@ _TABLES = {
 @repeated("--kind", text="Show only this kind: service, task, node, network, secret, config, swarm")
 @click.option("-n", "--tail", default="100", help='Number of events, or "all" (default 100)')
 @switch("--json", text="Print as JSON")
+@show_values_flag
 def history(session: Session, args: list[str], /, **flags: Any) -> None:
     """Show who changed what, what the leader decided, and why.
 
@@ -70,6 +73,7 @@ def history(session: Session, args: list[str], /, **flags: Any) -> None:
     query = {"object": "".join(args), "node": flags["node"], "kind": ",".join(flags["kind"])}
     query |= {key: parse.moment(key, flags[key]) for key in ("since", "until", "at")}
     query = {key: value for key, value in query.items() if value}
+    query |= ask_for_values(flags["show_values"])
     if flags["at"]:
         answer = session.client.get("/swarmd/history/state", query)
         text = state_text(answer)
@@ -105,6 +109,8 @@ def events_text(found: Json) -> str:
         return f"No matching events. The history begins at {_local_time(found['Since'])}."
     rows = [row for event in found["Events"] for row in _format_rows(event)]
     text = _format_table([_HEADING, *rows])
+    if has_hidden_values(found["Events"]):
+        text += f"\n\n{HIDDEN_VALUES_HINT}"
     failed = [
         event for event in found["Events"] if event["Kind"] == "task" and tells_of_failure(event)
     ]
@@ -146,7 +152,7 @@ def _format_rows(event: Json) -> Iterator[Sequence[str]]:
         elif after is None:
             yield "", "", "", f"  - {name}: {before}"
         else:
-            yield "", "", "", f"  ~ {name}: {before} → {after}"
+            yield "", "", "", f"  ~ {name}: {describe_change(before, after)}"
 
 
 def state_text(found: Json) -> str:

@@ -26,6 +26,7 @@ from swarmd.cli.commands.swarms.release import deploy_in_order
 from swarmd.cli.commands.up_git import git_flags
 from swarmd.cli.flags.parse import positive_duration
 from swarmd.cli.flags.project import project_flags
+from swarmd.cli.plan.dry_run import check_values_flag, show_values_flag
 from swarmd.cli.plan.project import ProjectPrinter, verbose_flag
 from swarmd.cli.registry import auth_header
 from swarmd.cli.warning_log import WarningLog
@@ -47,13 +48,14 @@ from swarmd.deploy.down import (
 from swarmd.deploy.facts import fetch_project, look_at
 from swarmd.deploy.generated import list_generated, may_leave_data, remove_generated
 from swarmd.deploy.inputs import describe_undone_edits
+from swarmd.deploy.logins import limit_to_private
 from swarmd.deploy.messages import SILENT, Messages
 from swarmd.deploy.pipeline import ProjectPlan, plan_project, plan_pull
 from swarmd.deploy.pool_moves import PoolMoves
 from swarmd.deploy.project import Asked, Project, find
 from swarmd.deploy.pulls import Puller
 from swarmd.deploy.remove import remove_app_record
-from swarmd.deploy.request import Request
+from swarmd.deploy.request import Logins, Request
 from swarmd.deploy.revision import Deployment, terms_of
 from swarmd.deploy.ship.copies import PendingCopies
 from swarmd.deploy.up import addresses, unnamed_volumes
@@ -86,6 +88,7 @@ def _warn(text: str) -> None:
 @command("up", "[SERVICE...]", count=(0, None))
 @project_flags()
 @switch("--dry-run", text="Show what would change, without building or changing anything")
+@show_values_flag
 @repeated("--ignore-node", text="Assume that this unreachable node has none of the volumes")
 @click.option("--node", help='Run the whole project on this node from now on; "" ends that')
 @ttl_flag
@@ -113,8 +116,8 @@ def _warn(text: str) -> None:
 @click.option("-m", "--message", default="", help="A note for `stack history`")
 @switch(
     "--with-registry-auth",
-    default=True,
-    text="Store your logins for the images' registries with the services (default true)",
+    default=None,
+    text="Store your registry logins also for public images; with =false, for none",
 )
 @switch("--build", text="Build images even if their `pull_policy` asks for a pull")
 @switch("--no-build", text="Build nothing: run the deployed build, or else the `image`")
@@ -234,6 +237,7 @@ def _show_plan(
 
     The rehearsal lets the leader's warnings appear before anything changes.
     """
+    request = replace(request, logins=_choose_logins(client, flags))
     request = _add_source(client, project, request, flags)
     warnings = list[str]()
     outcome = None
@@ -250,7 +254,7 @@ def _show_plan(
             undone_edits = one_line(describe_undone_edits(plan))
             warnings[:0] = filter(None, (conflict, undone_edits))  # These are printed first.
         if flags["dry_run"]:
-            outcome = plan.preview(warnings.append).outcome()
+            outcome = plan.preview(warnings.append).outcome(with_values=flags["show_values"])
         else:
             plan.rehearse(plan.specs, warnings.append)
     except SwarmError:
@@ -303,6 +307,7 @@ def _changes_services(plan: ProjectPlan) -> bool:
 
 
 def _read_request(names: list[str], flags: Mapping[str, Any]) -> Request:
+    check_values_flag(flags)
     if flags["pull"] not in ("", *PullPolicy):
         raise InvalidArgumentError("--pull must be one of missing, always, never")
     if flags["build"] and flags["no_build"]:
@@ -327,8 +332,13 @@ def _read_request(names: list[str], flags: Mapping[str, Any]) -> Request:
         remove_orphans=flags["remove_orphans"],
         keep_files=flags["keep_files"],
         overwrite_files=flags["overwrite_files"],
-        logins=functools.cache(auth_header) if flags["with_registry_auth"] else None,
     )
+
+
+def _choose_logins(client: Client, flags: Mapping[str, Any]) -> Logins | None:
+    if flags["with_registry_auth"] is None:
+        return limit_to_private(client, auth_header)
+    return functools.cache(auth_header) if flags["with_registry_auth"] else None
 
 
 def _warn_of_unnamed_volumes(
@@ -384,7 +394,7 @@ def pull(session: Session, names: list[str], /, **flags: Any) -> None:
         profiles=flags["profile"],
         ignored_nodes=flags["ignore_node"],
         build=flags["ignore_buildable"],
-        logins=auth_header,
+        logins=limit_to_private(client, auth_header),
     )
     puller = Puller(client, plan_pull(client, project, request), request.logins)
     problems = puller.pull(

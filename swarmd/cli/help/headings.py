@@ -42,14 +42,14 @@ COMMAND_HEADINGS: Mapping[str, Mapping[str, str]] = {
 
 _PROJECT = "file project-name project-directory env-file profile"
 _APP = {
-    "Common options": "domain set override allow catalogue dry-run",
+    "Common options": "domain set override allow catalogue dry-run show-values",
     "Images and data": "pull node abandon-data keep-files overwrite-files ignore-node",
     "Waiting": "detach timeout",
 }
 _SERVICE = {
     "Common options": (
         "name image args replicas mode publish* route env* mount* network* secret* config* "
-        "constraint* label* force rollback detach quiet dry-run json"
+        "constraint* label* force rollback detach quiet dry-run json show-values"
     ),
     "Health checks": "ready live health-* no-healthcheck port-wait start-deadline",
     "Resources": "limit-* memory-swap* reserve-* generic-resource* ulimit* oom-score-adj",
@@ -82,7 +82,7 @@ _SWARM = {
 OPTION_HEADINGS: Mapping[str, Mapping[str, str]] = {
     "": {"Global options": "host swarm version help", "Project options": _PROJECT},
     "up": {
-        "Common options": "dry-run detach message remove-orphans force-recreate no-deps scale verbose",
+        "Common options": "dry-run detach message remove-orphans force-recreate no-deps scale verbose show-values",
         "Project options": _PROJECT,
         "Images": "build no-build pull with-registry-auth quiet-*",
         "Git": "git* follow-* env-secret grant",

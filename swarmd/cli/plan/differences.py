@@ -15,6 +15,7 @@ from swarmd.cli.format.tables import Json
 from swarmd.lib.advice import NextStep, format_step
 from swarmd.lib.golang import size_text
 from swarmd.lib.printable import one_line
+from swarmd.lib.redact import HIDDEN
 from swarmd.model.names import BUILT, NOT_BUILT, built_parts, short_image
 
 #: A line's text, and its colour or an empty string.
@@ -33,6 +34,7 @@ _STICKY_ADVICE = "    To keep a task with its data, make the service sticky: --s
 _CONSTRAINT_ADVICE = (
     "    To keep a task with its data, name its node in deploy.placement.constraints"
 )
+HIDDEN_VALUES_HINT = "Values that may be passwords are hidden. To see them, add --show-values."
 #: The most tasks of a service that are listed one by one.
 _MAX_TASKS = 12
 #: The most nodes whose remaining capacity is shown for a service.
@@ -48,6 +50,8 @@ def told(differences: Sequence[Json], *, is_exact: bool = True) -> Iterator[Line
     quotas = [difference["Quota"] for difference in differences if difference.get("Quota")]
     for quota in dict.fromkeys(quotas):
         yield one_line(f"Quota: afterwards, {quota}."), ""
+    if has_hidden_values(differences):
+        yield HIDDEN_VALUES_HINT, ""
     yield _summarize(differences), ""
     if not is_exact:
         yield "So many tasks move that some may run on a different node than shown.", ""
@@ -136,8 +140,20 @@ def _describe_field(change: Json) -> Iterator[Line]:
         yield f"  ~ {name}:", "yellow"
         yield from _diff_lines(before, after)
     else:
-        arrow = f"{before or '(empty)'} → {after or '(empty)'}"
-        yield f"  ~ {name}: {one_line(arrow)}", "yellow"
+        yield f"  ~ {name}: {one_line(describe_change(before, after))}", "yellow"
+
+
+def describe_change(before: str, after: str) -> str:
+    """Say how the value of a field changes."""
+    if before == after == HIDDEN:
+        return "changed"
+    return f"{before or '(empty)'} → {after or '(empty)'}"
+
+
+def has_hidden_values(changed: Sequence[Json]) -> bool:
+    """Whether any of these differences or events has a field whose value is hidden."""
+    fields = (field for entry in changed for field in entry["Fields"])
+    return any(HIDDEN in (field[side] or "") for field in fields for side in ("Before", "After"))
 
 
 def _with_short_digests(text: str) -> str:

@@ -19,9 +19,16 @@ from swarmd.errors import SwarmError
 CHANGES = 2
 
 
-def plan(session: Session, command: Callable[[Session], object], *, is_json: bool) -> int:
+def plan(
+    session: Session,
+    command: Callable[[Session], object],
+    *,
+    is_json: bool,
+    with_values: bool = False,
+) -> int:
     """Print what `command` would do.  The returned exit status says whether anything would change."""
-    return show(record(session, command, is_json=is_json).outcome(), is_json=is_json)
+    client = record(session, command, is_json=is_json)
+    return show(client.outcome(with_values=with_values), is_json=is_json)
 
 
 def record(

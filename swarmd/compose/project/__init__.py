@@ -30,7 +30,7 @@ These modules deal with the paths that a project mounts:
     folders          mounts that version
     finder_files     keeps a `.DS_Store` that an earlier release has uploaded
     private_files    turns a config into a secret if its file holds private variables
-    payload_modes    warns of a secret or config that does not keep its file's mode
+    payload_modes    keeps a secret as private as its file, and warns of other lost modes
     tmpfs            makes a tmpfs world-writable, since it cannot get the requested owner
 
 These modules deal with data:

@@ -25,7 +25,8 @@ const Event = ({ event }) => html`<div>
 
 export function History({ query }) {
   const [before, setBefore] = useState("");
-  const path = `/history?${new URLSearchParams({ ...query, before })}`;
+  const [values, setValues] = useState("");
+  const path = `/history?${new URLSearchParams({ ...query, before, values })}`;
   const { data, error } = useLoaded(path, { everyMs: before ? 0 : 5000 });
   if (!data) return html`<${Loading} error=${error} />`;
   const rows = data.Events.map((event) => ({ id: event.Number, ...event })).reverse();
@@ -38,6 +39,7 @@ export function History({ query }) {
     <div class="row">
       ${before && html`<button onClick=${() => setBefore("")}>Newest</button>`}
       ${data.HasMore && html`<button onClick=${() => setBefore(rows.at(-1).id)}>Older</button>`}
+      ${rows.some((event) => event.Fields.length) && html`<button onClick=${() => setValues(values ? "" : "1")}>${values ? "Hide" : "Show"} values</button>`}
     </div>`;
 }
 

@@ -33,7 +33,7 @@ from swarmd.compose.project.mounts import (
     show_path,
 )
 from swarmd.compose.project.path_facts import Disk
-from swarmd.compose.project.payload_modes import note_lost_modes
+from swarmd.compose.project.payload_modes import PayloadModes
 from swarmd.compose.project.private_files import convert_private_configs
 from swarmd.compose.project.protection import keep_protection
 from swarmd.compose.project.tmpfs import open_owned_tmpfs
@@ -78,6 +78,8 @@ class DataPlan:
     project: Project | None = None
     #: the files of each mounted path of the whole project; a path that is a volume has none
     mounted: Mapping[str, Sequence[LocalFile]] = field(default_factory=dict, repr=False)
+    #: None if the plan is not for a deployment
+    modes: PayloadModes | None = None
 
     @property
     def has_builds(self) -> bool:
@@ -97,6 +99,8 @@ class DataPlan:
                 return self.project.read_payload(file, kind)
             return read_payload(self.root, file, kind)
 
+        if self.modes:  # This follows the build, because a new image may make a secret private.
+            loaded = self.modes.restrict_secrets(loaded)
         specs = add_mounts(compose.specs(loaded, self.stack, read_data=read), self.kept)
         specs = tied(label_adopted(specs, self.adopted), self.groups, self._list_required(loaded))
         return keep_protection(specs, self.swarm.protection)
@@ -197,11 +201,16 @@ def unbuilt(project: Project, loaded: compose.Loaded, swarm: Swarm) -> compose.L
 
 
 def plan_data(
-    project: Project, loaded: compose.Loaded, swarm: Swarm, names: Collection[str] = ()
+    project: Project,
+    loaded: compose.Loaded,
+    swarm: Swarm,
+    names: Collection[str] = (),
+    recreated: Collection[str] = (),
 ) -> DataPlan:
     """Decide on the mounts of a project in which each service has an image.  Raises ComposeError.
 
     With `names` only those services are deployed, but each stays with the data of all.
+    The services in `recreated` get new tasks in any case.
     """
     loaded = resolve_devices(project.name, loaded, swarm)
     loaded = _note_absolute_devices(project.name, loaded, swarm)
@@ -227,15 +236,22 @@ def plan_data(
         confine(project.root, path)
     deployed = DeployedMounts(project.name, swarm)
     choose_mode = functools.partial(_choose_mode, project, deployed)
+    stat_file = functools.cache(project.stat_file)
+    modes = PayloadModes(project.name, swarm, deployed, stat_file, recreated)
 
     def make_plan(source: compose.Loaded) -> DataPlan:
         files = carry_paths(source, project.name, layout, project.is_private, choose_mode)
         adapted = keep_finder_files(files.loaded, project.name, swarm.services)
-        adapted = note_lost_modes(adapted, deployed, project.stat_file)
         adapted = open_owned_tmpfs(adapted, deployed)
         adapted = convert_private_configs(adapted, project.is_private)
+        adapted = modes.note_differences(adapted)
         return DataPlan(
-            project.name, swarm, replace(files, loaded=adapted), root=project.root, project=project
+            project.name,
+            swarm,
+            replace(files, loaded=adapted),
+            root=project.root,
+            project=project,
+            modes=modes,
         )
 
     plan = make_plan(selected)

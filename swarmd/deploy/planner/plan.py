@@ -55,7 +55,7 @@ from swarmd.deploy.planner.rollout import Rollout, plan_rollout
 from swarmd.deploy.planner.take_over import TakeOver, find_former_specs
 from swarmd.deploy.planner.tasks import TaskPlan, plan_tasks
 from swarmd.deploy.project import Project
-from swarmd.deploy.request import Request
+from swarmd.deploy.request import Request, select_login
 from swarmd.deploy.sources import DeployedProject
 from swarmd.errors import PreconditionError
 from swarmd.model.deployment.project import Source
@@ -270,7 +270,9 @@ class Plan:
         yield from self._describe_kept_settings()
         yield from self.rollout.lines
         images_with_login = (
-            filter(self.request.logins, self._list_images()) if self.request.logins else ()
+            spec["TaskTemplate"]["ContainerSpec"]["Image"]
+            for spec in self.specs.services.values()
+            if select_login(self.request.logins, spec)
         )
         for registry in sorted(set(map(registry_of, images_with_login))):
             yield f"your login for {registry} is stored in the swarm, unless --with-registry-auth=false"
@@ -303,12 +305,9 @@ class Plan:
         return {name: deployed[name] for name in self.specs.left_out if name in deployed}
 
     def list_recreated(self) -> frozenset[str]:
-        """Return the services that a new domain name or --force-recreate restarts.
-
-        If the request names services, --force-recreate does not restart their dependencies.
-        """
-        named = [name_in(self.project.name, name) for name in self.request.names]
-        forced = (named or self.specs.services) if self.request.force_recreate else ()
+        """Return the services that a new domain name or --force-recreate restarts."""
+        selected = self.data.files.loaded.model["services"]
+        forced = (name_in(self.project.name, name) for name in self.request.list_forced(selected))
         return frozenset((*forced, *self.tasks.list_renamed(self.specs)))
 
     def _list_images(self) -> list[str]:
@@ -376,7 +375,8 @@ def plan_project(
             swarm, former=find_former_specs(facts, project.name, loaded, swarm, is_published)
         )
     loaded = inherit(loaded, project.name, swarm, take_over.origin if take_over else None)
-    data = plan_data(project, loaded, swarm, selected_names)
+    recreated = request.list_forced(selected_names)
+    data = plan_data(project, loaded, swarm, selected_names, recreated)
     with explain_refusal(data):
         folders = FolderPlanner(
             facts,

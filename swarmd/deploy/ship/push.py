@@ -13,6 +13,7 @@ from typing import IO
 
 from swarmd.client.background import run_in_background
 from swarmd.client.http import ApiError, Client, filters
+from swarmd.deploy.request import NO_LOGIN
 from swarmd.deploy.ship.receiver import Receiver
 from swarmd.deploy.ship.tags import describe_left_tag
 from swarmd.errors import PreconditionError, SwarmError, UnavailableError
@@ -20,8 +21,6 @@ from swarmd.lib.printable import one_line
 
 _PROBE_TIMEOUT_S = 10.0
 _SILENCE_TIMEOUT_S = 300.0
-#: `{}` in base64.  Older engines refuse a push without this header.
-_NO_LOGIN = {"X-Registry-Auth": "e30="}
 _TAG = "swarmd"
 _TEMPORARY_NAME = re.compile(rf"127\.0\.0\.1:(?P<port>[0-9]+)/[0-9a-f]{{32}}:{_TAG}")
 
@@ -113,7 +112,8 @@ def _push(engine: Client, receiver: Receiver) -> str:
     It begins with the top layer, so closing the connection once the receiver is complete cancels
     the lower ones.
     """
-    response = engine.call("POST", f"/images/{receiver.repository}/push", {"tag": _TAG}, _NO_LOGIN)
+    # Older engines refuse a push without a login.
+    response = engine.call("POST", f"/images/{receiver.repository}/push", {"tag": _TAG}, NO_LOGIN)
     output = bytearray()
     receiver.on_complete = response.abort  # a busy engine is slow to send its next line
     try:

@@ -14,6 +14,7 @@ from functools import partial
 from msgspec.structs import replace
 
 from swarmd.errors import PartlyDeliveredError, SwarmError, UnavailableError
+from swarmd.explain.hiding import hide_quoted_values
 from swarmd.health.notify import messages
 from swarmd.health.notify.addresses import address_of
 from swarmd.health.notify.incidents import Watch
@@ -160,7 +161,8 @@ class Notifications:
 
     async def _read_last_lines(self, notices: Sequence[Notice], count: int) -> dict[str, list[str]]:
         """Return the last log lines by task id, as far as the nodes answer in time."""
-        tasks = list(filter(None, (self._store.view().task(notice.task_id) for notice in notices)))
+        view = self._store.view()
+        tasks = list(filter(None, (view.task(notice.task_id) for notice in notices)))
         lines_by_task: dict[str, list[str]] = {task.id: [] for task in tasks}
         awaited_ids = set(lines_by_task)
         subscription_id = id_of(self._ports.random.token(16))
@@ -173,7 +175,12 @@ class Notifications:
                     for line in batch.messages:
                         text = line.data.decode(errors="replace").rstrip("\r\n")
                         lines_by_task[line.task_id] = [*lines_by_task[line.task_id], text][-count:]
-        return lines_by_task
+        return {
+            task.id: [
+                hide_quoted_values(view, task.service_id, line) for line in lines_by_task[task.id]
+            ]
+            for task in tasks
+        }
 
 
 def _record_attempt(sent: Sequence[Notice], problem: str, receiver: Receiver) -> Receiver:

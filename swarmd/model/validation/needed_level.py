@@ -7,12 +7,14 @@ A node's *feature level* is a number that says which features its version of swa
 import re
 
 from swarmd.model.containers.container_options import options_of
+from swarmd.model.containers.private_secrets import PRIVATE_SECRETS_LABEL
 from swarmd.model.features import (
     BUILT_IMAGES_LEVEL,
     ENCRYPTION_LEVEL,
     FIRST_LEVEL,
     ISOLATION_LEVEL,
     JOBS_LEVEL,
+    LEVEL_0_7,
     NODE_LOCAL_LEVEL,
     ONE_OFF_LEVEL,
     PAYLOADS_LEVEL,
@@ -35,10 +37,12 @@ def feature_level_needed(spec: ServiceSpec) -> int:
     """Return the lowest feature level that a node needs to run this spec's tasks."""
     container = spec.task_template.container_spec
     has_files = container is not None and bool(container.secrets or container.configs)
+    has_private_secrets = container is not None and PRIVATE_SECRETS_LABEL in container.labels
     has_local = any(network.node_local for network in spec.task_template.networks)
     has_no_network = any(network.target == "none" for network in spec.task_template.networks)
     return max(
         PAYLOADS_LEVEL if has_files else FIRST_LEVEL,
+        LEVEL_0_7 if has_private_secrets else FIRST_LEVEL,
         JOBS_LEVEL if spec.mode.kind.is_job else FIRST_LEVEL,
         NODE_LOCAL_LEVEL if has_local else FIRST_LEVEL,
         ISOLATION_LEVEL if has_no_network else FIRST_LEVEL,

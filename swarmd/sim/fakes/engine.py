@@ -26,7 +26,7 @@ from swarmd.ports import (
     Volume,
 )
 from swarmd.ports.compose import ComposeContainer, Writes
-from swarmd.ports.engine import ContainerMount, EngineImage, Exec, Writer
+from swarmd.ports.engine import ContainerMount, EngineImage, Exec, Program, Writer
 from swarmd.sim.fakes.engine_requests import CreateRequest
 from swarmd.sim.fakes.engine_state import (
     BROKEN,
@@ -119,6 +119,19 @@ class SimEngine:
         """As `Engine.inspect_container`."""
         await self._call()
         return self._find(reference)
+
+    async def inspect_program(self, container_id: str) -> Program:
+        """As `Engine.inspect_program`: every simulated program runs as root."""
+        await self._call()
+        if self._find(container_id) is None:
+            raise EngineError(404, f"No such container: {container_id}")
+        return Program()
+
+    async def read_text(self, container_id: str, path: str) -> str:
+        """As `Engine.read_text`: simulated images have no files."""
+        del container_id, path
+        await self._call()
+        return ""
 
     async def create_container(
         self, name: str, body: bytes, on_warning: Callable[[str], None] | None = None

@@ -5,6 +5,8 @@ import errno
 from collections.abc import Callable, Sequence
 from typing import TypeVar
 
+from msgspec.structs import replace
+
 from swarmd.ports import MemoryFile
 
 T = TypeVar("T")
@@ -60,6 +62,13 @@ class SimMemoryFiles:
         if file is None:
             raise OSError(errno.ENOENT, "No such file or directory")
         return file.data
+
+    async def set_owner(self, folder: str, name: str, *, uid: int, mode: int) -> None:
+        """As `MemoryFiles.set_owner`."""
+        files = (await self._call()).folders.get(folder, {})
+        if name not in files:
+            raise OSError(errno.ENOENT, "No such file or directory")
+        files[name] = replace(files[name], uid=uid, mode=mode)
 
     async def list(self) -> Sequence[str]:
         """As `MemoryFiles.list`."""

@@ -243,13 +243,13 @@ def test_other_changes_are_undone_only_on_the_users_word(shop):
     shop.ok(write(shop))
     shop.ok("service update -d --env-add A=1 --env-rm TITLE --image app:7 wiki_web")
     refusal = shop("app upgrade wiki").err
-    assert all(text in refusal for text in ("A is 1", "TITLE is unset", "image is app:7"))
+    assert all(text in refusal for text in ("A is (hidden)", "TITLE is unset", "image is app:7"))
     (shop.folder / "mine.yml").write_text("services: {web: {environment: {A: 1}}}")
     assert "A is 1" not in shop(f"app upgrade wiki --override {shop.folder}/mine.yml").err
     shop.ok("app upgrade wiki --discard-changes")
     assert "A=1" not in get_container(shop).env
     shop.ok("stack rollback wiki")
-    assert "A is 1" in shop("app upgrade wiki").err
+    assert "A is (hidden)" in shop("app upgrade wiki").err
 
 
 def test_a_change_that_is_older_than_the_history_is_not_undone(shop, monkeypatch):
@@ -258,7 +258,7 @@ def test_a_change_that_is_older_than_the_history_is_not_undone(shop, monkeypatch
     for name in "abc":
         shop.ok(f"service update -d --label-add {name}=1 wiki_web")
         shop.wait(11)
-    assert "labels.a is 1 (the history is too short" in shop("app upgrade wiki").err
+    assert "labels.a is (hidden) (the history is too short" in shop("app upgrade wiki").err
 
 
 def test_parameters_last_as_long_as_the_volumes(shop):

@@ -116,10 +116,14 @@ def test_a_secret_in_a_written_folder_is_that_file(folder: Path, is_missing: boo
     assert made.files.parts == {"s_dir.keys": [("token", is_missing)]}
 
 
-@pytest.mark.parametrize("section", ["secrets", "configs"])
 @pytest.mark.parametrize(
-    ("mode", "effect"),
-    [(0o600, "every user"), (0o750, "every user"), (0o755, "it is not executable")],
+    ("section", "mode", "effect"),
+    [
+        ("configs", 0o600, "every user"),
+        ("configs", 0o750, "every user"),
+        ("configs", 0o755, "it is not executable"),
+        ("secrets", 0o755, "it is not executable"),
+    ],
 )
 def test_the_first_plan_says_how_a_copy_keeps_its_mode(
     folder: Path, section: str, mode: int, effect: str

@@ -120,7 +120,8 @@ async def test_a_deployer_plans_one_upload_at_a_time_with_its_files(
         calls = [group.create_task(page.call("/api/stacks/plan", files)) for _ in "12"]
     answers = dict(call.result() for call in calls)
     assert set(answers) == {200, 429}
-    assert "uploaded" in str(answers[200])
+    assert "environment.A" in str(answers[200])
+    assert "uploaded" not in str(answers[200])
 
 
 def test_a_node_does_not_name_the_slots_of_other_stacks() -> None:

@@ -98,6 +98,21 @@ async def test_a_terminal_and_the_change_of_a_user_are_remembered(manager: Manag
     assert [event["Action"] for event in events].count("terminal") == 1
 
 
+@pytest.mark.parametrize("manager", [LATEST], indirect=True, ids=lambda folder: folder.name)
+async def test_the_history_shows_variables_only_on_request(manager: Manager) -> None:
+    async def list_values(**query: int) -> set[str]:
+        events = (await manager.api.get("history", limit=1000, **query))["Events"]
+        changes = (change for event in events for change in event["Fields"])
+        return {
+            change["After"]
+            for change in changes
+            if change["Field"].startswith(("environment.", "command")) and change["After"]
+        }
+
+    assert await list_values() == {"(hidden)"}
+    assert "(hidden)" not in await list_values(values=1)
+
+
 @pytest.mark.parametrize(
     "manager", [LEVEL_8, LEVEL_9, LEVEL_10, LATEST], indirect=True, ids=lambda folder: folder.name
 )

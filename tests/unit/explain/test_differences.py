@@ -8,7 +8,6 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from swarmd.api.writes import service as decide_service
-from swarmd.explain import fields
 from swarmd.explain.differences import (
     Difference,
     FieldChange,
@@ -150,26 +149,6 @@ def test_each_key_that_differs_is_told_and_no_other() -> None:
         FieldChange(field="deploy.labels.a", after="b"),
         FieldChange(field="deploy.placement.constraints", after="node.id!=n9"),
     )
-
-
-def test_a_password_that_changes_is_told_as_changed_and_not_shown() -> None:
-    def at(password: str) -> ServiceSpec:
-        env = (f"DB_PASSWORD={password}", f"URL=postgres://me:{password}@db/shop", "KEYBOARD=us")
-        return spec(container_spec=ContainerSpec(image="one", env=env))
-
-    cluster = Cluster(nodes=1)
-    made = told(cluster, at("old"))["web"].fields
-    assert [change.after for change in made] == [
-        "one",
-        "(hidden)",
-        "us",
-        "postgres://me:(hidden)@db/shop",
-    ]
-    cluster.ask(at("old"))
-    cluster.pass_time(60)
-    changes = told(cluster, at("new"))["web"].fields
-    assert [change.field for change in changes] == ["environment.DB_PASSWORD", "environment.URL"]
-    assert {"old", "new"}.isdisjoint(f"{changes}".replace("'", " ").split())
 
 
 def test_a_service_that_is_made_and_one_that_goes() -> None:
@@ -318,38 +297,3 @@ def test_a_long_update_is_followed_in_larger_steps_to_its_end() -> None:
     list(forecast.run())
     tasks = forecast.view().tasks_of(service.id).values()
     assert sum(t.is_wanted and t.is_running and t.spec_version == 2 for t in tasks) == 300
-
-
-def test_keys_and_passwords_are_hidden_under_their_usual_names() -> None:
-    names = ("APP_KEY", "ENCRYPTION_KEY", "KEY", "SIGNING_KEYS", "DB_PASS", "smtp.pass")
-    env = (*(f"{name}=hush" for name in names), "URL=redis://:p@hush@db", "BYPASS=shown")
-    made = told(Cluster(nodes=1), spec(container_spec=ContainerSpec(image="one", env=env)))
-    assert "hush" not in f"{made}"
-    assert "shown" in f"{made}"
-
-
-@pytest.mark.parametrize(
-    ("address", "shown"),
-    [
-        ("postgres://me:a/b+c=@db/shop", "postgres://me:(hidden)@db/shop"),
-        ("amqp://me@site:12/a@b@mq", "amqp://me@site:(hidden)@mq"),
-        ("me:a/b@tcp(db:3306)/shop", "me:(hidden)@tcp(db:3306)/shop"),
-        ("me:a@/shop", "me:(hidden)@/shop"),
-        ("a://me:x@one b://me:y@two", "a://me:(hidden)@one b://me:(hidden)@two"),
-        ("registry:5000/app:1@sha256:ab", "registry:5000/app:1@sha256:ab"),
-        ("https://site/@ann", "https://site/@ann"),
-        ("mailto:ann@site", "mailto:ann@site"),
-    ],
-)
-def test_a_password_in_an_address_is_hidden_whatever_its_characters(
-    address: str, shown: str
-) -> None:
-    key = ("environment.DSN", "")
-    assert fields.shown({key: address}, key) == shown
-
-
-def test_a_token_in_place_of_a_urls_user_is_hidden() -> None:
-    env = ("DSN=https://hush@sentry/1", "SITE=https://me:hush@web", "REPO=ssh://git@host")
-    made = f"{told(Cluster(nodes=1), spec(container_spec=ContainerSpec(image='one', env=env)))}"
-    for shown in ("https://(hidden)@sentry/1", "https://me:(hidden)@web", "ssh://git@host"):
-        assert shown in made

@@ -38,6 +38,7 @@ from swarmd.compose.reading.envfile import parse_as_compose
 from swarmd.compose.selection import chosen
 from swarmd.deploy.commit import repeat_while_outdated
 from swarmd.deploy.facts import ClientFacts, fetch_project
+from swarmd.deploy.logins import limit_to_private
 from swarmd.deploy.messages import SILENT, Messages
 from swarmd.deploy.pipeline import ProjectPlan, plan_project, start_servers
 from swarmd.deploy.request import Request
@@ -251,7 +252,7 @@ def _create(target: Target, name: str, args: Sequence[str], flags: Mapping[str, 
         profiles=target.profiles,
         pull=flags["pull"],
         build=flags["build"],
-        logins=functools.cache(auth_header),
+        logins=limit_to_private(target.client, auth_header),
         remove_orphans=flags["remove_orphans"],
         is_one_off=True,
     )

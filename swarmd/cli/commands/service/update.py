@@ -74,7 +74,10 @@ def updated_spec(spec: Json, flags: Flags) -> Json:
 
 def is_other_flag_given(names: Iterable[str]) -> bool:
     """Whether --rollback would be combined with a flag that it excludes."""
-    return any(name not in ("rollback", "detach", "quiet", "dry_run", "json") for name in names)
+    return any(
+        name not in ("rollback", "detach", "quiet", "dry_run", "json", "show_values")
+        for name in names
+    )
 
 
 def _merge_labels(labels: Mapping[str, str] | None, flags: Flags, name: str) -> dict[str, str]:

@@ -21,6 +21,7 @@ from swarmd.cli.commands.stack.manage import valid_name
 from swarmd.cli.commands.stack.messages import PRINTED
 from swarmd.cli.commands.stack.wait import wait_for
 from swarmd.cli.flags.parse import positive_duration
+from swarmd.cli.plan.dry_run import show_values_flag
 from swarmd.cli.registry import auth_header
 from swarmd.client.files import payload_data
 from swarmd.client.http import Client, Json
@@ -120,6 +121,7 @@ def deploy(ctx: click.Context, session: Session, args: list[str], /, **flags: An
 @command("plan", "STACK", count=(1, 1))
 @_add_flags
 @switch("--json", text="Print as JSON")
+@show_values_flag
 @click.option("--id-file", help="Write the ID of the saved plan to a file; empty if none was saved")
 def plan(session: Session, args: list[str], **flags: Any) -> int:
     """Show what `stack deploy` would change, without changing it.
@@ -138,7 +140,7 @@ def plan(session: Session, args: list[str], **flags: Any) -> int:
         lambda dry_session: _send(dry_session.client, stack, loaded, detached_flags),
         is_json=flags["json"],
     )
-    saved_plan = client.save(stack, files, PRINTED.warn)
+    saved_plan = client.save(stack, files, PRINTED.warn, with_values=flags["show_values"])
     status = show(saved_plan, is_json=flags["json"])
     if saved_plan.get("ID") and not flags["id_file"]:
         command_line = f"swarmd stack deploy --plan {saved_plan['ID']} {stack}"

@@ -19,10 +19,11 @@ from swarmd.cli.commands.stack.manage import valid_name
 from swarmd.cli.commands.stack.wait import wait_for
 from swarmd.cli.format.tables import Json, age, table, utc_now
 from swarmd.cli.plan.differences import objects
+from swarmd.cli.plan.dry_run import check_values_flag, show_values_flag
 from swarmd.cli.plan.project import ProjectPrinter, verbose_flag
 from swarmd.cli.plan.run import print_lines, show
 from swarmd.cli.registry import auth_header
-from swarmd.client.http import ApiError, Client, path
+from swarmd.client.http import ApiError, Client, ask_for_values, path
 from swarmd.client.undo import GOES_ON, await_undo, describe_loss
 from swarmd.deploy.facts import fetch_project
 from swarmd.deploy.revision import Deployment, announce
@@ -104,12 +105,14 @@ def _print_files(stack: str, revision: Json) -> None:
 
 @command("diff", "STACK [FROM [TO]]", count=(1, 3))
 @switch("--json", text="Print as JSON")
+@show_values_flag
 def diff(session: Session, args: list[str], /, **flags: bool) -> None:
     """Show the differences between two revisions of a stack.
 
     TO is the newest revision by default, and FROM the one before it.  Revision 0 is an empty stack.
     """
     query = dict(zip(("from", "to"), args[1:], strict=False))
+    query |= ask_for_values(flags["show_values"])
     comparison = session.client.get(path("swarmd", "stacks", valid_name(args[0]), "diff"), query)
     if flags["json"]:
         click.echo(json.dumps(comparison["Differences"], indent=4, ensure_ascii=False))
@@ -129,6 +132,7 @@ def diff(session: Session, args: list[str], /, **flags: bool) -> None:
 @switch("--no-resolve-image", text="Do not check that the revision's images still exist")
 @switch("--dry-run", text="Show what would change, without changing it")
 @switch("--json", text="With --dry-run: print the plan as JSON")
+@show_values_flag
 @verbose_flag
 def rollback(session: Session, args: list[str], /, **flags: Any) -> int:
     """Return a stack's services, networks, configs and secrets to a revision.
@@ -138,12 +142,13 @@ def rollback(session: Session, args: list[str], /, **flags: Any) -> int:
     """
     if flags["json"] and not flags["dry_run"]:
         raise InvalidArgumentError("--json requires --dry-run")
+    check_values_flag(flags)
     client = session.client
     stack = valid_name(args[0])
     rollback_path = path("swarmd", "stacks", stack, "rollback")
     query = {"to": "".join(args[1:]), "keep-secrets": str(int(flags["keep_secrets"]))}
     query |= {"with-data": "1"} if flags["with_data"] else {}
-    planned = client.get(rollback_path, query)
+    planned = client.get(rollback_path, query | ask_for_values(flags["show_values"]))
     if not flags["no_resolve_image"]:
         _check_images(client, stack, planned["Images"])
     is_brief = not (flags["verbose"] or flags["json"]) and fetch_project(client, stack).is_compose

@@ -138,6 +138,15 @@ async def test_the_objects_of_another_stack_do_not_exist(root: Client) -> None:
     assert answer["Status"] == 404
 
 
+async def test_only_who_sees_specs_may_ask_for_values(root: Client) -> None:
+    for line in ("GET /swarmd/history", "GET /swarmd/stacks/shop/diff"):
+        assert "shop-hidden" not in (await root.of("operate").ask(line)).text
+        assert (await root.of("read").ask(line, values="1")).status == 403
+    history = await root.of("operate").ask("GET /swarmd/history", values="1")
+    assert "shop-hidden" in history.text
+    assert "bank" not in history.text
+
+
 async def test_a_plan_needs_the_role_of_each_of_its_requests(root: Client) -> None:
     planned = {"Requests": [{"Method": "GET", "Path": "/configs/shop_conf"}]}
     (answer,) = (await root.of("operate").ok("POST /swarmd/plan", planned))["Answers"]

@@ -99,6 +99,24 @@ async def test_no_credentials_are_stored_and_passwords_are_not_shown(api: Api) -
     assert "+ environment.DB_PASSWORD: (hidden)" in events_text(await history(api))
 
 
+async def test_values_are_shown_only_on_request(api: Api) -> None:
+    def with_values(text: str) -> Any:
+        container = {"Image": "x", "Env": [f"STRIPE_SK={text}"], "Args": [f"-p{text}"]}
+        return service(TaskTemplate={"ContainerSpec": container})
+
+    await api.create(with_values("hush1"))
+    query = {"version": api.cluster.tables.index}
+    await api.ask("service_update", id="web", body=with_values("hush2"), query=query)
+
+    unasked = await history(api)
+    assert "hush" not in str(unasked)
+    assert "~ environment.STRIPE_SK: changed" in events_text(unasked)
+    assert "--show-values" in events_text(unasked)
+    asked = events_text(await history(api, values=1))
+    assert "~ command: -phush1 → -phush2" in asked
+    assert "--show-values" not in asked
+
+
 async def test_a_config_s_date_and_history_change_only_with_the_config(api: Api) -> None:
     async def update(data: bytes) -> dict[str, object]:
         query = {"version": (await api.get("config_inspect", "file"))["Version"]["Index"]}

@@ -6,6 +6,8 @@ from pathlib import Path
 
 import pytest
 
+from swarmd.client.http import path
+from swarmd.model.features import ROLLOUT_LEVEL
 from tests.unit.cli.canned import Answer
 from tests.unit.cli.conftest import Cli
 from tests.unit.cli.objects import node
@@ -36,16 +38,31 @@ def deleted(cli: Cli) -> list[str]:
     return [line.rpartition("/")[2] for line in lines if line.startswith("DELETE")]
 
 
-@pytest.mark.parametrize("is_sent", [True, False])
-def test_up_says_which_login_it_sends(
-    cli: Cli, monkeypatch: pytest.MonkeyPatch, *, is_sent: bool
+@pytest.mark.parametrize(
+    ("status", "flags", "is_sent"),
+    [
+        (200, (), False),
+        (403, (), True),
+        (500, (), True),
+        (200, ("--with-registry-auth",), True),
+        (403, ("--with-registry-auth=false",), False),
+        (403, ("--pull=never",), False),
+    ],
+)
+def test_up_sends_a_login_only_for_an_image_that_needs_one(
+    cli: Cli, monkeypatch: pytest.MonkeyPatch, status: int, flags: tuple[str, ...], *, is_sent: bool
 ) -> None:
     login = {"auth": base64.b64encode(b"me:hidden").decode()}
     monkeypatch.setenv("DOCKER_AUTH_CONFIG", json.dumps({"auths": {"r.test": login}}))
     Path("compose.yaml").write_text("services: {web: {image: r.test/web, network_mode: host}}")
+    found = {"Descriptor": {"digest": "sha256:" + "a" * 64}, "message": "refused"}
+    cli.answers(
+        {f"GET {path('distribution', 'r.test/web:latest', 'json')}": Answer(found, status=status)}
+    )
     cli.answers({"GET /info": {"Swarm": {"ControlAvailable": True}}})
+    cli.answers({"GET /swarmd/versions": {"FeatureLevel": ROLLOUT_LEVEL}})
     cli.answers({"GET /networks": [{"Id": "h", "Name": "host", "Scope": "swarm"}]})
-    ran = cli("up", "--dry-run", "--pull=never", *["--with-registry-auth=false"] * (not is_sent))
+    ran = cli("up", "--dry-run", *flags)
     assert ("your login for r.test is stored" in ran.out) == is_sent
     request = cli.canned.bodies("POST /swarmd/plan")[0]["Requests"][-1]
     assert (request["Path"], bool(request["Headers"])) == ("/services/create", is_sent)

@@ -335,3 +335,15 @@ def test_a_bug_in_a_delivery_is_shown_with_its_receiver(shop: Shop, monkeypatch)
     shop.ok(f"{CREATE} web {LOOP}")
     shop.wait(20)
     assert "internal error (KeyError)" in shop.ok("notify ls")
+
+
+def test_a_message_and_the_history_hide_a_variable_that_a_task_quotes(shop: Shop) -> None:
+    add(shop, "ops", "--log-lines 5")
+    variables = {"IN_LOG": "is broken", "IN_CAUSE": "exited with", "IN_ERROR": "non-zero"}
+    shop.deploy({"web": {"image": "broken", "environment": variables}})
+    shop.wait(40)
+    (message,) = got(shop)
+    assert "(hidden) 1" in message.body
+    assert message.body.endswith("it (hidden)")
+    assert "(hidden) exit (1)" in shop.ok("history shop")
+    assert "non-zero exit (1)" in shop.ok("history shop --show-values")
