@@ -69,10 +69,10 @@ def make_data_directory(runner: Runner) -> None:
     os.chown(runner.folder / "data", 1000, 1000)
 
 
-def make_private_token(runner: Runner) -> None:
+def make_executable_token(runner: Runner) -> None:
     token = runner.folder / "token"
     token.write_text("token")
-    token.chmod(0o600)
+    token.chmod(0o755)
     os.chown(token, 1000, 1000)
 
 
@@ -301,8 +301,8 @@ CASES = {
     "the owner and mode of a secret or config": Case(
         "",
         shell("reader", "stat -c %u:%a /run/secrets/token"),
-        {"up": "1000:600"},
-        {"up": make_private_token},
+        {"up": "1000:755"},
+        {"up": make_executable_token},
         difference=Difference("token", {"up": "0:444"}),
     ),
     "a failed service without `restart`": Case(
