@@ -462,10 +462,10 @@ class DataPlanes:
         self._saved_names.note_change()
         self._overlay.follow_tasks(tasks)
         self._route_directly()
-        pids = frozenset(task.pid for task in tasks)
-        if pids - self._pids:
-            self._mesh.container_started()
-        self._pids = pids
+        for task in tasks:
+            if task.pid not in self._pids:
+                self._mesh.container_started(task.addresses)
+        self._pids = frozenset(task.pid for task in tasks)
 
     def _route_directly(self, *starting: TaskID) -> None:
         """Let the host reach the tasks with host ports, and the standalone containers, directly."""

@@ -22,6 +22,7 @@ rules              the host's routing mesh as nftables tables (pure)
 node_sets          the nftables sets that hold the nodes' addresses (pure)
 guards             the rules that keep networks apart (pure)
 _confinement       keeps a published task of internal networks from connecting out (pure)
+_isolation         keeps the tasks in the ingress network from reaching each other (pure)
 routes             the route changes that the mesh needs (pure)
 overlay_routes     keeps the overlays' subnets out of the host's main routing table (pure)
 overlay_router     writes the overlays' routes and routing rules to the kernel

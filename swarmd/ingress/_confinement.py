@@ -3,9 +3,9 @@
 A task is *confined* if it is in the ingress network and all its own networks are internal.  Its
 default route is in the ingress network, so that it can answer its clients.  Its host drops every
 connection that the task opens by that route; the rule is in place before the container starts.
-Traffic to other tasks on the same bridge may bypass the host's rules, so the container's own table
-refuses these connections too.  The `plane` arguments are the network configuration that the leader
-sends to this node.
+Traffic to other nodes' addresses in that network is bridged, and may bypass the host's rules, so the
+container's own table refuses these connections too.  The `plane` arguments are the network
+configuration that the leader sends to this node.
 """
 
 from collections.abc import Iterator, Mapping

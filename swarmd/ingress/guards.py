@@ -210,7 +210,8 @@ def _per_bridge_chains(plane: DataPlane, family: Family) -> Iterator[Chain | Set
     """Yield a chain for the traffic forwarded into each network, and the map to these chains.
 
     Each chain accepts the traffic inside its network.  The map finds the chain in one lookup, so
-    the cost does not grow with the number of networks.
+    the cost does not grow with the number of networks.  The mesh sends no IPv6 through the ingress
+    network, so there such traffic could only be that of one task to another (`_isolation`).
 
     The chain drops packets from elsewhere that pretend to belong to a connection inside the
     network.  With br_netfilter the host tracks those connections, and would accept the packets as
@@ -226,7 +227,8 @@ def _per_bridge_chains(plane: DataPlane, family: Family) -> Iterator[Chain | Set
                 f"ct original {ip} saddr {subnet} ct reply {ip} saddr {subnet} {_NO_DNAT} drop"
                 for subnet in subnets
             )
-            yield Chain(f"into_{bridge}", (f'iifname "{bridge}" accept', *drop_forged))
+            verdict = "goto guard_open" if network.is_ingress and family is IPV6 else "accept"
+            yield Chain(f"into_{bridge}", (f'iifname "{bridge}" {verdict}', *drop_forged))
             jumps.append(f'"{bridge}" : jump into_{bridge}')
     yield Set("bridges", "type ifname : verdict", frozenset(jumps))
 

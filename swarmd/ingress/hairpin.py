@@ -22,6 +22,8 @@ class BridgePorts(msgspec.Struct, frozen=True):
     has_tunnel: bool
     #: `bridge` commands for the containers' ports that are not in hairpin mode yet
     lines: tuple[str, ...]
+    #: the names of all containers' ports
+    of_containers: frozenset[str] = frozenset()
 
 
 def read_ports(ingress: PlaneNetwork, modes: Mapping[str, bool]) -> BridgePorts:
@@ -34,4 +36,5 @@ def read_ports(ingress: PlaneNetwork, modes: Mapping[str, bool]) -> BridgePorts:
             for name, is_on in modes.items()
             if name != tunnel and not is_on
         ),
+        of_containers=frozenset(modes) - {tunnel},
     )

@@ -102,6 +102,8 @@ class HostMesh:
         self._direct_tasks: set[TaskID] = set()
         #: the containers that were added to `_direct_tasks` since the routes were last written
         self._new_direct_tasks: set[TaskID] = set()
+        #: the ports of the ingress bridge, as they were last read
+        self._bridge_ports = BridgePorts(has_tunnel=False, lines=())
         self._has_raised_close_timeout = False
         #: why the IPv6 guards are missing; empty if they are not
         self._ipv6_problem = ""
@@ -172,10 +174,10 @@ class HostMesh:
             self._router.forget()
             self._ipv6_router.forget()
 
-    async def write(self, plane: DataPlane, now: Seconds) -> bool:
+    async def write(self, plane: DataPlane, now: Seconds, *, has_new_ports: bool = False) -> bool:
         """Write the routes and rules for `plane`; return False if the ingress bridge is not ready.
 
-        Raises OSError.
+        `has_new_ports` says that a container may have joined that bridge.  Raises OSError.
         """
         await self._update_ports(plane)
         # The backends of each UDP port.  If a backend was removed, its flows need a new conntrack
@@ -193,7 +195,14 @@ class HostMesh:
             name = f"ip {TABLE}"
             earlier_table = read_table(name, await list_table(self._kernel, name))
             self._tables = HostRules(earlier_table)
-        tables = self._tables.of(self.ports, self.taken, self._removed_vnis)
+        if has_new_ports or self._routed_plane is None:
+            self._bridge_ports = await self._ingress_ports(plane)
+        tables = self._tables.of(
+            self.ports,
+            self.taken,
+            self._removed_vnis,
+            bridge_ports=self._bridge_ports.of_containers,
+        )
         rules = _Rules(tables, udp_backends, zone, guarded)
         await self.pause()
         routed_plane = self._routed_plane
@@ -208,10 +217,9 @@ class HostMesh:
         self._routed_plane = plane
         return True
 
-    async def make_hairpins(self, plane: DataPlane) -> None:
-        """Enable hairpin mode on new ports of the ingress bridge (`hairpin`).  Raises OSError."""
-        bridge_ports = await self._ingress_ports(plane)
-        await self._kernel.bridge(bridge_ports.lines)
+    async def make_hairpins(self) -> None:
+        """Enable hairpin mode on the new ports that `write` has found.  Raises OSError."""
+        await self._kernel.bridge(self._bridge_ports.lines)
 
     async def move_idle_flows(self, backends: Collection[str]) -> None:
         """Move idle UDP flows off these removed backends.  Raises OSError."""
@@ -315,8 +323,7 @@ class HostMesh:
     async def _write_all(self, plane: DataPlane, rules: _Rules) -> bool:
         """Reconcile with the kernel's actual routes; return False if the bridge is not ready."""
         observed = own_routes(await self._kernel.list_routes(), await self._kernel.list_rules())
-        bridge_ports = await self._ingress_ports(plane)
-        if not bridge_ports.has_tunnel:
+        if not self._bridge_ports.has_tunnel:
             await self._write_rules(rules)
             await self._route_overlays(plane)
             return False
@@ -328,7 +335,7 @@ class HostMesh:
         if missing and missing.intersection(route_work(self._expected_plane, observed).before):
             self.mended.append("the routes of published ports")
         await self._kernel.ip([*placeholder.neighbours, *work.before])
-        await self._kernel.bridge([*placeholder.forwarding, *bridge_ports.lines])
+        await self._kernel.bridge([*placeholder.forwarding, *self._bridge_ports.lines])
         await self._write_rules(rules)
         await self._route_overlays(plane)
         await self._kernel.ip(work.after)

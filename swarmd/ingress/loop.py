@@ -71,7 +71,7 @@ class MeshLoop:
         self._is_full_check_due = True
         #: when the next periodic full check is due, on the event loop's clock
         self._full_check_at: Seconds = 0.0
-        #: whether a container has started, whose port on the ingress bridge needs hairpin mode
+        #: whether a container has started, whose port on the ingress bridge needs rules and a mode
         self._has_new_ports = False
 
     @property
@@ -105,9 +105,12 @@ class MeshLoop:
         if self._host.route_directly(task_ids):
             self.resync()
 
-    def container_started(self) -> None:
-        """Make the next round look for new containers' ports on the ingress bridge."""
-        self._has_new_ports = True
+    def container_started(self, network_ids: Collection[NetworkID]) -> None:
+        """Look for the port of a new container in these networks, if it is on the ingress bridge."""
+        ingress = self._plane and self._plane.ingress
+        if ingress and ingress.id in network_ids:
+            self._has_new_ports = True
+            self._wakeup.ring()
 
     async def settled(self) -> None:
         """Wait, without a timeout, until the newest data plane is written."""
@@ -233,7 +236,9 @@ class MeshLoop:
                 await self._list_rules() if has_foreign_writes and is_same_mesh else None
             )
             rules_before = self._host.rules
-            is_complete = await self._host.write(plane, asyncio.get_running_loop().time())
+            is_complete = await self._host.write(
+                plane, asyncio.get_running_loop().time(), has_new_ports=has_new_ports
+            )
             self._write_progress.end(generation)
             await self._host.pause()  # Let the daemon's other loops run.
             if has_foreign_writes:
@@ -243,7 +248,7 @@ class MeshLoop:
             if is_full_check:
                 await self._host.open_firewall(plane)
             elif has_new_ports:
-                await self._host.make_hairpins(plane)
+                await self._host.make_hairpins()
             await self._host.forget_stale_flows()
             # A changed listing counts as a repair only if our own rules are still the same.  They
             # can change without a new plane: when a bridge is deleted, a program frees a port, or

@@ -30,6 +30,8 @@ class NodeSets(msgspec.Struct, frozen=True):
     data_paths6: Members[str] = _EMPTY
     #: all IPv4 addresses from which nodes may connect
     hosts: Members[str] = _EMPTY
+    #: the IPv4 addresses of all nodes in the ingress network
+    gateways: Members[str] = _EMPTY
     #: the MAC address of each other node's ingress bridge → the mark of connections through it
     marks: Members[str] = _EMPTY
     #: the same MAC addresses → the conntrack zone of those connections
@@ -79,11 +81,21 @@ def node_sets(plane: DataPlane) -> NodeSets:
         data_paths=Members(IPV4.among(data_paths)),
         data_paths6=Members(IPV6.among(data_paths)),
         hosts=Members([*main_addresses, *other_addresses]),
+        gateways=Members(_list_gateways(plane)),
         marks=Members(f"{mac} : {mark:#x}" for mac, mark in bridges),
         zones=Members(f"{mac} : {node_zone(mark)}" for mac, mark in bridges),
         macs=Members(f"{mark:#x} : {mac}" for mac, mark in bridges),
         overlapped=Members(subnet for subnet in subnets if _contains_any(subnet, sorted_addresses)),
     )
+
+
+def _list_gateways(plane: DataPlane) -> Iterator[str]:
+    """Yield the IPv4 address of each node in the ingress network."""
+    if not plane.ingress:
+        return
+    for endpoint in plane.ingress.endpoints:
+        if endpoint.task_id == NO_TASK:
+            yield from ipv4(endpoint.addresses)
 
 
 def _remote_bridges(plane: DataPlane) -> Iterator[tuple[str, int]]:

@@ -31,6 +31,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 import msgspec
 from msgspec.structs import replace
 
+from swarmd.ingress import _isolation
 from swarmd.ingress._confinement import Confined, find_confined, list_host_parts
 from swarmd.ingress.balance import IPV4, IPV6, ipv4, to_ports
 from swarmd.ingress.entry_rules import entry_chains, unserved
@@ -197,11 +198,17 @@ class HostRules:
         return self._ipv6
 
     def of(
-        self, ports: Published, taken: Taken = NONE_TAKEN, left: frozenset[int] = frozenset()
+        self,
+        ports: Published,
+        taken: Taken = NONE_TAKEN,
+        left: frozenset[int] = frozenset(),
+        *,
+        bridge_ports: Iterable[str] = (),
     ) -> tuple[Table, Table]:
         """Return the IPv4 and bridge tables, leaving the ports in `taken` to other programs.
 
         `left` has the VXLAN ids of networks that the plane lacks, but whose bridges still exist.
+        `bridge_ports` names the containers' ports on the ingress bridge.
         """
         plane = ports.plane
         base = self._base
@@ -222,6 +229,7 @@ class HostRules:
                 table = self._with_local_tasks(table, plane, plane.ingress, local_tasks)
                 self._ipv6 = base.ipv6.having(list_host_parts(plane, self._confined, IPV6))
             self._port_table = replace(self._port_table, table=table).following(ports, taken)
+            bridged = bridged.having([_isolation.build_port_set(plane.ingress, bridge_ports)])
         self._plane = plane
         self._local_tasks = local_tasks
         self._base = base
@@ -333,9 +341,13 @@ def _build_base_tables(
     ]
     guard_chain = routed.chains["guard_loopback"]
     mesh.append(replace(guard_chain, rules=(*guard_chain.rules, _zone_rule(ingress))))
-    return _BaseTables(
-        routed.having(mesh), bridged.having(_bridge_output_parts(plane, ingress, nodes)), ipv6
-    )
+    input_chain = bridged.chains["from_nodes"]
+    bridge_parts = [
+        replace(input_chain, rules=(*input_chain.rules, _isolation.build_input_rule(ingress))),
+        *_isolation.list_bridge_parts(ingress, nodes),
+        *_bridge_output_parts(plane, ingress, nodes),
+    ]
+    return _BaseTables(routed.having(mesh), bridged.having(bridge_parts), ipv6)
 
 
 def _dns_redirect(plane: DataPlane) -> Iterator[Chain]:
@@ -416,7 +428,10 @@ def _return_path_chains(ingress: PlaneNetwork) -> Iterator[Chain]:
 def _bridge_output_parts(
     plane: DataPlane, ingress: PlaneNetwork, nodes: NodeSets
 ) -> Iterator[Chain | Set]:
-    """Yield the bridge table's map and chains that address marked replies to their entry node."""
+    """Yield the bridge table's map and chains that address marked replies to their entry node.
+
+    The chain of the forward hook also leads the other frames to the rules of `_isolation`.
+    """
     yield Set("nodes", "type mark : ether_addr", nodes.macs)
     marked_reply = f'meta mark and {MARK_MASK:#x} == {MARK:#x} oifname "{vxlan_name(ingress.vni)}"'
     to_entry_node = "ether daddr set meta mark map @nodes meta mark set 0"
@@ -433,4 +448,6 @@ def _bridge_output_parts(
         hook("filter", "output", 0),
     )
     # br_netfilter bridges a reply if NAT has restored its client's address (`overlay_routes`).
-    yield Chain("back_bridged", (f"{marked_reply} {to_entry_node}",), hook("filter", "forward", 0))
+    bridged_rules = (f"{marked_reply} {to_entry_node} accept", *_isolation.FORWARD_RULES)
+    # With br_netfilter, the kernel skips a chain of this hook that has the priority -1 or 0.
+    yield Chain("bridged", bridged_rules, hook("filter", "forward", -200))

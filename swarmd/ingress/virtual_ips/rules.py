@@ -160,6 +160,8 @@ class ContainerRules:
         #: a plane and the nodes' ingress addresses in it; only tasks with routes need them
         self.proxies: tuple[DataPlane, Members[str]] = before.proxies if before else _NO_PROXIES
         self._dual_stack = frozenset(network.id for network in plane.networks if network.has_ipv6)
+        #: Tasks do not reach each other in the ingress network, so they get none of its VIPs.
+        self._ingress_ids = {network.id for network in plane.networks if network.is_ingress}
 
     def of(self, task: LocalTask) -> ContainerTable:
         """Return the wanted table of this task's container."""
@@ -167,14 +169,14 @@ class ContainerRules:
         self.own[task.task_id] = task_rules
         ipv6 = None
         if dual_stack_networks := self._dual_stack.intersection(task.addresses):
-            shared = self._shared_by(dual_stack_networks, IPV6)
+            shared = self._shared_by(dual_stack_networks - self._ingress_ids, IPV6)
             ipv6 = (
                 ContainerTable(shared, task_rules.ipv6)
                 if shared.vips or task_rules.is_guarded
                 else None
             )
         return ContainerTable(
-            self._shared_by(frozenset(task.addresses), IPV4),
+            self._shared_by(frozenset(task.addresses) - self._ingress_ids, IPV4),
             task_rules.ipv4,
             is_led=bool(task.resolver),
             ipv6=ipv6,

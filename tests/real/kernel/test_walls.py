@@ -6,6 +6,7 @@ The host has no engine and no other rules, so whatever is dropped, swarmd drops.
 import json
 import subprocess
 import sys
+from functools import partial
 
 import pytest
 from msgspec.structs import replace
@@ -23,7 +24,7 @@ pytestmark = pytest.mark.real
 #: The host is 1 in each network.  Its uplink is a bridge too.
 _SCRIPT = """
 import json, select
-IS_SIX, IS_VRRP, WAYS = json.loads(sys.argv[2])
+IS_SIX, IS_VRRP, IS_FILTERED, WAYS = json.loads(sys.argv[2])
 udp = socket.AF_INET6 if IS_SIX else socket.AF_INET, socket.SOCK_DGRAM
 kind = (socket.AF_INET, socket.SOCK_RAW, 112) if IS_VRRP else udp
 PREFIXES = {"lan": "192.0.2", "swb4096": "10.0.0", "swb4097": "10.0.1", "swb4098": "10.0.2"}
@@ -33,10 +34,14 @@ def add(bridge, number, link):
     return f"ip a add {at(bridge, number)}/{64 if IS_SIX else 24} dev {link}{' nodad' * IS_SIX}"
 NO_DAD = "echo 0 | tee /proc/sys/net/ipv6/conf/*/accept_dad /proc/sys/net/ipv4/conf/*/rp_filter >/dev/null"
 run(f"{NO_DAD}; ip link set lo up; echo 1 | tee /proc/sys/net/ipv4/ip_forward /proc/sys/net/ipv6/conf/all/forwarding >/dev/null")
+run(f"echo {IS_FILTERED:d} | tee /proc/sys/net/bridge/bridge-nf-call-ip*tables >/dev/null")
+run("echo 0 | tee /proc/sys/net/ipv4/conf/*/send_redirects >/dev/null")
 for bridge in PREFIXES:
     run(f"ip link add {bridge} type bridge mcast_snooping 0 && ip link set {bridge} up && {add(bridge, 1, bridge)}")
-def attached(link, bridge, number, port=9000):
-    made = behind(link, f"{NO_DAD}; {add(bridge, number, 'eth0')} && ip r add default via {at(bridge, 1)}", *kind)
+def attached(link, bridge, number, port=9000, via_host=0):
+    routed = ["default", at(bridge, via_host)] if via_host else ["default"]
+    routes = " && ".join(f"ip r add {target} via {at(bridge, 1)}" for target in routed)
+    made = behind(link, f"{NO_DAD}; {add(bridge, number, 'eth0')} && {routes}", *kind)
     run(f"ip link set {link} master {bridge} up")
     made.setsockopt(*((41, 75) if IS_SIX else (0, 19)), 1)  # transparent: it may use any source
     made.bind(port if isinstance(port, tuple) else ("", port))
@@ -50,6 +55,11 @@ sockets = {
     "remote task": attached("swx4097", "swb4097", 102),
     "published task": attached("published", "swb4096", 101),
     "confined task": attached("confined", "swb4096", 103),
+    "neighbour": attached("neighbour", "swb4096", 104),
+    "neighbour that has just started": attached("new", "swb4096", 105),
+    "neighbour in a node's name": attached("posing", "swb4096", 106, port=(at("swb4096", 3), 9000)),
+    "routing neighbour": attached("routing", "swb4096", 107, via_host=101),
+    "remote neighbour": attached("swx4096", "swb4096", 102),
     "internal task": attached("internal", "swb4098", 101),
 }
 for port in (4789, 7953, 9000):
@@ -101,6 +111,13 @@ CLOSED = {
     "a confined task to its host": ("confined task", "swb4096", 1, 9000, 0),
     "a confined task to the outside": ("confined task", "lan", 9, 9000, 0),
     "a stranger to a task": ("stranger", "swb4096", 101, 9000, 0),
+    "a published task to another": ("neighbour", "swb4096", 101, 9000, 0),
+    "a published task to a new one": ("neighbour", "swb4096", 105, 9000, 0),
+    "a new published task to another": ("neighbour that has just started", "swb4096", 101, 9000, 0),
+    "a published task in a node's name": ("neighbour in a node's name", "swb4096", 101, 9000, 0),
+    "a published task to another through its host": ("routing neighbour", "swb4096", 101, 9000, 0),
+    "a published task to a remote one": ("neighbour", "swb4096", 102, 9000, 0),
+    "a remote published task to a local one": ("remote neighbour", "swb4096", 101, 9000, 0),
 }
 
 
@@ -122,23 +139,35 @@ def rules(*, is_ipv6: bool) -> str:
     ingress = replace(ingress, endpoints=(*ingress.endpoints, confined))
     known = replace(known, nodes=tuple(nodes), networks=(ingress, stack, internal))
     host = HostRules()
-    tables = (*host.of(NO_PORTS.following(known)), host.ipv6)
+    ports = ("published", "confined", "neighbour", "posing", "routing")
+    tables = (*host.of(NO_PORTS.following(known), bridge_ports=ports), host.ipv6)
     return "".join(changes(None, table) for table in tables)
 
 
 def arrived(
-    text: str, expected: set[str], *, is_ipv6: bool = False, is_vrrp: bool = False
+    text: str,
+    expected: set[str],
+    *,
+    is_ipv6: bool = False,
+    is_vrrp: bool = False,
+    is_filtered: bool = True,
 ) -> set[str]:
-    words = [text, json.dumps([is_ipv6, is_vrrp, OPEN | CLOSED]), json.dumps(sorted(expected))]
+    words = [
+        text,
+        json.dumps([is_ipv6, is_vrrp, is_filtered, OPEN | CLOSED]),
+        json.dumps(sorted(expected)),
+    ]
     argv = ["unshare", "--net", "sh", "-c", '"$@"; exit $?', "sh", sys.executable, "-c"]
     done = subprocess.run([*argv, PRELUDE + _SCRIPT, *words], check=True, stdout=subprocess.PIPE)
     return set(json.loads(done.stdout))
 
 
 @pytest.mark.parametrize("is_ipv6", [False, True], ids=["IPv4", "IPv6"])
-def test_the_guards_close_these_ways_and_no_others(is_ipv6: bool) -> None:
-    assert arrived(rules(is_ipv6=is_ipv6), set(OPEN), is_ipv6=is_ipv6) == set(OPEN)
-    assert arrived("", {*OPEN, *CLOSED}, is_ipv6=is_ipv6) == {*OPEN, *CLOSED}, "without the guards"
+@pytest.mark.parametrize("is_filtered", [False, True], ids=["plain bridges", "br_netfilter"])
+def test_the_guards_close_these_ways_and_no_others(is_ipv6: bool, is_filtered: bool) -> None:
+    send = partial(arrived, is_ipv6=is_ipv6, is_filtered=is_filtered)
+    assert send(rules(is_ipv6=is_ipv6), set(OPEN)) == set(OPEN)
+    assert send("", {*OPEN, *CLOSED}) == {*OPEN, *CLOSED}, "without the guards"
 
 
 def test_vrrp_passes_between_hosts_and_within_a_network_but_does_not_leave_it() -> None:

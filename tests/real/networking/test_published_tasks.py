@@ -5,6 +5,7 @@ from functools import partial
 
 import pytest
 
+from tests.real.neighbours import Neighbours
 from tests.real.swarm import DockerError
 
 pytestmark = [pytest.mark.real, pytest.mark.shares_swarm]
@@ -74,11 +75,26 @@ def test_a_task_of_an_internal_network_answers_its_clients_and_connects_to_nobod
     assert inside(swarm, closed, "cat /leaked; true") == ""
     assert reaches(swarm, closed, "other")
 
-    form = "{{.NetworkSettings.Networks.ingress.IPAddress}}"
-    neighbour = swarm.docker(3, "inspect", "-f", form, other).strip()
-    for target in (outside, neighbour, f"{swarm.ip(3)}:8081", f"{swarm.ip(1)}:8081"):
+    for target in (outside, f"{swarm.ip(3)}:8081", f"{swarm.ip(1)}:8081"):
         assert reaches(swarm, other, target), target
         assert not reaches(swarm, closed, target), target
+
+
+def test_tasks_reach_each_other_through_the_ingress_network_only_as_outside_clients_do(swarm):
+    neighbours = Neighbours(swarm, callers=(1, 3), server=3)
+    setting = "net.bridge.bridge-nf-call-iptables"
+    hosts = [partial(swarm.lab.run, swarm.host(number)) for number in swarm.numbers]
+    before = hosts[0](["sysctl", "-n", setting]).strip()
+    try:
+        for value in "01":
+            for host in hosts:
+                host(["sysctl", f"{setting}={value}"])
+            for number in (1, 3):
+                neighbours.check_open_ways(number)
+                assert neighbours.list_leaks(number) == [], (number, value)
+    finally:
+        for host in hosts:
+            host(["sysctl", f"{setting}={before}"])
 
 
 def test_a_published_task_has_the_mtu_of_its_network(swarm, outside):

@@ -13,7 +13,7 @@ from swarmd.model.networking.dataplane import DataPlane
 from swarmd.ports import Kernel
 from swarmd.sim.fakes.kernel import applied
 from tests.beside import beside
-from tests.planes import CLIENT_3, WEB_1, WEB_2, plane, without_tasks
+from tests.planes import CLIENT_3, INGRESS, STACK, WEB_1, WEB_2, plane, without_tasks
 from tests.unit.dataplane.helpers.plane_changes import meaning
 from tests.unit.ingress.helpers.loops import Recorder, task
 from tests.unit.ingress.helpers.rules import container_rules
@@ -66,7 +66,9 @@ async def test_a_firewall_that_changes_all_the_time_has_the_mesh_checked_at_half
 
 
 @in_virtual_time
-async def test_a_container_that_starts_gets_its_hairpin_when_it_becomes_a_backend() -> None:
+async def test_a_container_that_joins_the_ingress_bridge_is_isolated_and_gets_its_hairpin_at_once() -> (
+    None
+):
     kernel = Recorder()
     kernel.is_busy = True
     loop = MeshLoop(cast("Kernel", kernel))
@@ -75,11 +77,12 @@ async def test_a_container_that_starts_gets_its_hairpin_when_it_becomes_a_backen
         await asyncio.sleep(1)
         kernel.done.clear()
         kernel.bridge_ports.append("veth1")
-        loop.container_started()
+        loop.container_started([STACK])
         await asyncio.sleep(1)
         assert kernel.done == []
-        loop.follow(plane())
-        await asyncio.sleep(1)
+        loop.container_started([STACK, INGRESS])
+        await asyncio.sleep(0.01)
+    assert kernel.written[-1][1] == 'add element bridge swarmd ingress_ports { "veth1" }\n'
     assert kernel.done == ["nft", "link set dev veth1 hairpin on"]
 
 

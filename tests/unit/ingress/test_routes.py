@@ -89,7 +89,11 @@ def test_a_foreign_rule_with_our_preference_is_not_ours() -> None:
 
 def test_ports_of_containers_become_hairpins_and_the_tunnel_does_not() -> None:
     ports = read_ports(plane().networks[0], {"swx4096": False, "veth1": False, "veth2": True})
-    assert ports == BridgePorts(has_tunnel=True, lines=("link set dev veth1 hairpin on",))
+    assert ports == BridgePorts(
+        has_tunnel=True,
+        lines=("link set dev veth1 hairpin on",),
+        of_containers=frozenset({"veth1", "veth2"}),
+    )
 
 
 def test_a_bridge_without_its_vxlan_port_is_not_ready() -> None:
