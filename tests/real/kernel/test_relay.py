@@ -9,12 +9,12 @@ pytestmark = pytest.mark.real
 
 _SCRIPT = """
 import socket, subprocess, sys, time
-from swarmd.ingress import relay, six
+from swarmd.ingress.ipv6_relay import main, rules
 from swarmd.ingress.ipv6_relay._sockets import has_holder
 from swarmd.ingress.marks import RELAY_ENTRY, RELAY_PORT, relay_address
 
 def start():
-    code = "from swarmd.ingress import relay; relay._SWEEP_INTERVAL_S = 0.1; relay.start()"
+    code = "from swarmd.ingress.ipv6_relay import main; main._SWEEP_INTERVAL_S = 0.1; main.start()"
     return subprocess.run([sys.executable, "-c", code], stderr=subprocess.DEVNULL).returncode == 0
 
 def until(holds):
@@ -24,7 +24,7 @@ def until(holds):
         time.sleep(0.1)
     sys.exit(f"never: {holds}")
 
-subprocess.run(f"ip link set lo up; ip {six.WAY}", shell=True, check=True)
+subprocess.run(f"ip link set lo up; ip {rules.WAY}", shell=True, check=True)
 server, client = (socket.socket(one, socket.SOCK_DGRAM) for one in (socket.AF_INET, socket.AF_INET6))
 for one in (server, client):
     one.settimeout(20)
@@ -36,7 +36,7 @@ assert start()
 time.sleep(0.5)  # the first relay must keep its port through several sweeps
 server.sendto(b"late answer", asker)
 assert client.recv(99) == b"late answer"
-relay.end()
+main.end()
 until(lambda: not has_holder())
 until(start)
 """
