@@ -11,10 +11,17 @@ NAMED_FILE = "named-proxies"
 TRUSTED_FILE = "trusted"
 #: How many addresses of X-Forwarded-For are examined.  Each needs a rule, as HAProxy has no loops.
 _MAX_HOPS = 8
+#: The IPv6 addresses that embed a private, shared, loopback or link-local IPv4 address, as 6to4 or as
+#: IPv4-compatible addresses.  No network routes them, but HAProxy matches them with IPv4 patterns.
+_EMBEDDED_PRIVATE = (
+    "2002:a00::/24 2002:6440::/26 2002:7f00::/24 2002:a9fe::/32 2002:ac10::/28 2002:c0a8::/32 "
+    "::a00:0/104 ::6440:0/106 ::7f00:0/104 ::a9fe:0/112 ::ac10:0/108 ::c0a8:0/112"
+)
 
 
 def build_connection_rules(table: ProxyTable, folder: str) -> Iterator[str]:
     """Yield the rules for a new connection.  After a PROXY header, `src` is the address in it."""
+    yield f"tcp-request connection reject if {{ src {_EMBEDDED_PRIVATE} }}"
     if table.expects_proxy_protocol:
         yield f"tcp-request connection expect-proxy layer4 if {{ src -f {folder}/{TRUSTED_FILE} }}"
     if not table.trusted:
@@ -64,6 +71,8 @@ def _build_proxy_rules(trusted_file: str, named_file: str) -> Iterator[str]:
     The client is the last address in X-Forwarded-For that is not a trusted proxy's.  The client may
     have forged the addresses before its own.
     """
+    for claimed in ("src", "req.hdr_ip(X-Forwarded-For)"):
+        yield f"http-request deny if {{ {claimed} {_EMBEDDED_PRIVATE} }}"
     yield f"acl is_proxy src -f {trusted_file}"
     condition = "is_proxy"
     for hop in range(1, _MAX_HOPS + 1):

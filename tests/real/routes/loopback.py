@@ -74,7 +74,7 @@ def run_haproxy(
     with contextlib.ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
         (folder / "empty").mkdir()
-        files = config.files(table, servers, [80, 443], str(folder), has_ipv6=False, lua=lua)
+        files = config.files(table, servers, [80, 443], str(folder), has_ipv6=True, lua=lua)
         for name, text in files.items():
             (folder / name).write_text(text)
         process = stack.enter_context(subprocess.Popen([program, "-f", folder / config.CONFIG]))

@@ -135,6 +135,30 @@ def test_the_trusted_proxies_change_without_a_reload(serve):
         assert curl("/", *forwarded_for("192.0.2.7")).status == 403
 
 
+def test_an_ipv6_client_does_not_pass_for_the_private_address_inside_its_own(serve, received):
+    def ask(path: str, source: str) -> bytes:
+        subprocess.run(["ip", "address", "replace", source, "dev", "lo", "nodad"], check=True)
+        with (
+            contextlib.suppress(ConnectionError),
+            socket.create_connection(("::1", 80), 30, (source, 0)) as connection,
+        ):
+            connection.sendall(f"GET {path} HTTP/1.1\r\nHost: a.test\r\n\r\n".encode())
+            return connection.recv(12)[9:]
+        return b""
+
+    private = replace(WEB, path="/private", allowed=("10.0.0.0/8", "192.168.0.0/16"))
+    with serve(WEB, private, trusted=(BALANCER,)):
+        assert ask("/private", "2001:db8::7") == b"403"
+        for source in ("2002:a00:1::1", "2002:c0a8:101::1", "::10.0.0.1"):
+            assert ask("/private", source) == b"", source
+            assert curl("/private", *forwarded_for(source)).status == 403, source
+        for source in ("2001:db8::7", "2002:cb00:7101::1"):
+            assert ask("/", source) == b"200", source
+        assert curl("/private", *forwarded_for("10.0.0.1")).status == 200
+    clients = [request.headers["x-real-ip"] for request in received]
+    assert clients == ["2001:db8::7", "2002:cb00:7101::1", "10.0.0.1"]
+
+
 def test_a_proxy_that_looks_like_a_task_causes_no_loop_and_opens_no_route(serve, received):
     private = replace(WEB, redirects=True, allowed=("127.0.0.0/8",))
     with serve(private, trusted=("127.0.0.0/24",)) as folder:
