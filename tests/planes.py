@@ -7,6 +7,7 @@ from msgspec.structs import replace
 from swarmd.ingress.ipv6_relay.rules import RelayRules
 from swarmd.ingress.published import NO_PORTS, NONE_TAKEN
 from swarmd.ingress.rules import HostRules
+from swarmd.model.features import LEVEL_0_7
 from swarmd.model.ids import NetworkID, NodeID, ServiceID, TaskID
 from swarmd.model.networking.dataplane import (
     Backend,
@@ -62,7 +63,8 @@ def plane(node: int = 1) -> DataPlane:
     return DataPlane(
         node_id=NODES[node - 1],
         nodes=tuple(
-            PlaneNode(id=NODES[index - 1], data_path=f"192.0.2.{index}") for index in (1, 2, 3)
+            PlaneNode(id=NODES[index - 1], data_path=f"192.0.2.{index}", feature_level=LEVEL_0_7)
+            for index in (1, 2, 3)
         ),
         networks=(
             PlaneNetwork(

@@ -9,7 +9,7 @@ state, `forget` makes the next round read that state and repair it.
 """
 
 import logging
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Sequence
 
 import msgspec
 
@@ -23,7 +23,13 @@ from swarmd.ingress.overlay_router import OverlayRouter
 from swarmd.ingress.port_reservations import Reservations
 from swarmd.ingress.published import NO_PORTS, NONE_TAKEN
 from swarmd.ingress.recent_clients import RecentClients
-from swarmd.ingress.routes import moved_work, nobody_lines, own_routes, route_work
+from swarmd.ingress.routes import (
+    has_default_route,
+    moved_work,
+    nobody_lines,
+    own_routes,
+    route_work,
+)
 from swarmd.ingress.rules import HostRules
 from swarmd.ingress.stale_flows import StalePortFlows
 from swarmd.ingress.udp_flows import (
@@ -44,7 +50,7 @@ from swarmd.model.ids import TaskID
 from swarmd.model.network import VNIS
 from swarmd.model.networking.dataplane import DataPlane
 from swarmd.model.networking.devices import BRIDGE_PREFIX, bridge_name
-from swarmd.ports import Kernel, Link, Seconds
+from swarmd.ports import Kernel, Link, Route, Seconds
 
 log = logging.getLogger(__name__)
 
@@ -104,6 +110,8 @@ class HostMesh:
         self._new_direct_tasks: set[TaskID] = set()
         #: the ports of the ingress bridge, as they were last read
         self._bridge_ports = BridgePorts(has_tunnel=False, lines=())
+        #: whether the last full check has found an IPv4 default route
+        self._has_default_route = True
         self._has_raised_close_timeout = False
         #: why the IPv6 guards are missing; empty if they are not
         self._ipv6_problem = ""
@@ -132,6 +140,11 @@ class HostMesh:
         warnings = [*self._reservations.warnings, *self._reservations.shortage_warnings]
         if self._ipv6_problem:
             warnings.append(unguarded)
+        if self._tables and self._tables.has_private_visitors and self.ports.ways:
+            warnings.append(
+                "WARNING: tasks on nodes before swarmd 0.7 see this node's IPv6 clients at a private "
+                "address, because this host has no IPv4 default route. Upgrade all nodes"
+            )
         return tuple(warnings)
 
     @property
@@ -195,6 +208,10 @@ class HostMesh:
             name = f"ip {TABLE}"
             earlier_table = read_table(name, await list_table(self._kernel, name))
             self._tables = HostRules(earlier_table)
+        routes: Sequence[Route] = ()
+        if self._routed_plane is None:
+            routes = await self._kernel.list_routes()
+            self._has_default_route = has_default_route(routes)
         if has_new_ports or self._routed_plane is None:
             self._bridge_ports = await self._ingress_ports(plane)
         tables = self._tables.of(
@@ -202,13 +219,14 @@ class HostMesh:
             self.taken,
             self._removed_vnis,
             bridge_ports=self._bridge_ports.of_containers,
+            has_default_route=self._has_default_route,
         )
         rules = _Rules(tables, udp_backends, zone, guarded)
         await self.pause()
         routed_plane = self._routed_plane
         self._routed_plane = None
         if routed_plane is None:
-            return await self._write_all(plane, rules)
+            return await self._write_all(plane, rules, routes)
         # The kernel's routes are known, so only the difference between the planes is written.
         work = moved_work(routed_plane, plane)
         await self._kernel.ip(work.before)
@@ -320,9 +338,9 @@ class HostMesh:
         self._vnis = vnis
         self._removed_vnis = self._removed_vnis - vnis
 
-    async def _write_all(self, plane: DataPlane, rules: _Rules) -> bool:
+    async def _write_all(self, plane: DataPlane, rules: _Rules, routes: Sequence[Route]) -> bool:
         """Reconcile with the kernel's actual routes; return False if the bridge is not ready."""
-        observed = own_routes(await self._kernel.list_routes(), await self._kernel.list_rules())
+        observed = own_routes(routes, await self._kernel.list_rules())
         if not self._bridge_ports.has_tunnel:
             await self._write_rules(rules)
             await self._route_overlays(plane)

@@ -64,6 +64,12 @@ _RELAY_PREFIX = "fd73:7761:7236::"
 RELAY_NET = f"{_RELAY_PREFIX}/112"
 #: The relay connects to published ports at this address, to avoid programs bound to 127.0.0.1.
 RELAY_ENTRY = "127.93.0.1"
+#: The relay connects from this address for the host's own programs, which have called `::1`.
+RELAY_HOST_SOURCE = "127.93.0.3"
+#: Tasks see all other clients of the relay, the *visitors*, at an address in this range.  It is part
+#: of the former anycast prefix of 6to4 (RFC 7526), so no real client has such an address.  The other
+#: unused ranges will not do: libraries such as `ipaddress` count them as private, or as not global.
+VISITOR_NET = "192.88.99.64/26"
 
 
 def node_mark(ingress_address: str) -> int:
@@ -76,6 +82,15 @@ def node_zone(mark: int) -> int:
     """Return the conntrack zone of connections that came through the node with this mark; never 0."""
     last_two_bytes = mark & 0xFFFF
     return last_two_bytes or 0xFFFF
+
+
+def visitor_address(ingress_address: str) -> str:
+    """Return the address at which tasks see the visitors of the node with this ingress address.
+
+    Nodes may share one, because each entry node has a conntrack zone of its own.
+    """
+    network = ipaddress.IPv4Network(VISITOR_NET)
+    return str(network[int(ipaddress.IPv4Address(ingress_address)) % network.num_addresses])
 
 
 def relay_address(port: int) -> str:

@@ -7,13 +7,15 @@ node.
 
 import ipaddress
 from bisect import bisect_left
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 import msgspec
 
 from swarmd.ingress.balance import IPV4, IPV6, ipv4
 from swarmd.ingress.marks import node_mark, node_zone
 from swarmd.lib.layered import Members
+from swarmd.model.features import LEVEL_0_7
+from swarmd.model.ids import NodeID
 from swarmd.model.networking.dataplane import NO_TASK, DataPlane
 from swarmd.model.networking.dataplane_diff import narrowed
 from swarmd.model.networking.devices import mac_of
@@ -32,6 +34,8 @@ class NodeSets(msgspec.Struct, frozen=True):
     hosts: Members[str] = _EMPTY
     #: the IPv4 addresses of all nodes in the ingress network
     gateways: Members[str] = _EMPTY
+    #: those of other nodes that may lack the route to `marks.VISITOR_NET`, being too old
+    old_gateways: Members[str] = _EMPTY
     #: the MAC address of each other node's ingress bridge → the mark of connections through it
     marks: Members[str] = _EMPTY
     #: the same MAC addresses → the conntrack zone of those connections
@@ -77,11 +81,17 @@ def node_sets(plane: DataPlane) -> NodeSets:
         int(ipaddress.IPv4Address(address)) for address in set(main_addresses)
     )
     subnets = (subnet for network in plane.networks for subnet in ipv4(network.subnets))
+    old_node_ids = (
+        node.id
+        for node in plane.nodes
+        if node.feature_level < LEVEL_0_7 and node.id != plane.node_id
+    )
     return NodeSets(
         data_paths=Members(IPV4.among(data_paths)),
         data_paths6=Members(IPV6.among(data_paths)),
         hosts=Members([*main_addresses, *other_addresses]),
-        gateways=Members(_list_gateways(plane)),
+        gateways=Members(_list_gateways(plane, (node.id for node in plane.nodes))),
+        old_gateways=Members(_list_gateways(plane, old_node_ids)),
         marks=Members(f"{mac} : {mark:#x}" for mac, mark in bridges),
         zones=Members(f"{mac} : {node_zone(mark)}" for mac, mark in bridges),
         macs=Members(f"{mark:#x} : {mac}" for mac, mark in bridges),
@@ -89,13 +99,10 @@ def node_sets(plane: DataPlane) -> NodeSets:
     )
 
 
-def _list_gateways(plane: DataPlane) -> Iterator[str]:
-    """Yield the IPv4 address of each node in the ingress network."""
-    if not plane.ingress:
-        return
-    for endpoint in plane.ingress.endpoints:
-        if endpoint.task_id == NO_TASK:
-            yield from ipv4(endpoint.addresses)
+def _list_gateways(plane: DataPlane, node_ids: Iterable[NodeID]) -> list[str]:
+    """Return the IPv4 addresses of these nodes in the ingress network."""
+    endpoints = plane.ingress.node_endpoints(node_ids) if plane.ingress else ()
+    return ipv4(address for endpoint in endpoints for address in endpoint.addresses)
 
 
 def _remote_bridges(plane: DataPlane) -> Iterator[tuple[str, int]]:

@@ -24,6 +24,7 @@ from swarmd.ingress.marks import (
     ROUTE_TABLE,
     RULE_PREFERENCE,
     RULE_PROTOCOL,
+    VISITOR_NET,
 )
 from swarmd.model.networking.dataplane import NO_TASK, DataPlane
 from swarmd.model.networking.dataplane_diff import narrowed
@@ -58,6 +59,14 @@ def own_routes(routes: Iterable[Route], rules: Collection[RoutingRule]) -> Route
             if route.protocol == ROUTE_PROTOCOL and route.device.startswith(BRIDGE_PREFIX)
         },
         has_rule=RoutingRule(RULE_PREFERENCE, MARK, MARK_MASK, ROUTE_TABLE) in rules,
+    )
+
+
+def has_default_route(routes: Iterable[Route]) -> bool:
+    """Return whether the host has an IPv4 default route, other than the mesh's return path."""
+    return any(
+        route.destination == "default" and route.table != ROUTE_TABLE and not route.is_rejecting
+        for route in routes
     )
 
 
@@ -130,7 +139,7 @@ def nobody_lines(plane: DataPlane) -> Nobody:
 
 
 def _wanted_next_hops(plane: DataPlane) -> Iterator[tuple[tuple[int, str], Way]]:
-    """Yield ((table, destination), next hop) for each task, and for the return path."""
+    """Yield ((table, destination), next hop) for each task, and for the return paths."""
     ingress = plane.ingress
     if ingress is None or not ipv4(ingress.node_addresses(plane.node_id)):
         return
@@ -145,6 +154,8 @@ def _wanted_next_hops(plane: DataPlane) -> Iterator[tuple[tuple[int, str], Way]]
         if endpoint.task_id != NO_TASK and node_gateways:
             for address in ipv4(endpoint.addresses):
                 yield (OVERLAY_TABLE, address), Way(node_gateways[0], bridge)
+    # The reverse-path filter needs some route to a client, and a host may have no other for IPv4.
+    yield (OVERLAY_TABLE, VISITOR_NET), Way("", bridge)
     yield (ROUTE_TABLE, "default"), Way(BACK_ADDRESS, bridge)
 
 

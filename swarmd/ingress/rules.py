@@ -13,6 +13,8 @@ mark, which would otherwise route VXLAN's outer packet too.  The entry node undo
 
 If a client belongs to the cluster (a node, loopback, a cluster network), its source address is
 translated to the entry node's ingress address.  Otherwise the answers would bypass the entry node.
+An IPv6 client from elsewhere, a *visitor*, comes through the relay.  It gets an address that is not
+private, and from then on travels like an outside client.
 
 A port without backends is not in the nftables map `ports`: the host itself refuses the connection.
 If its service scales to zero, first packets are counted and dropped instead, so that the client
@@ -41,7 +43,9 @@ from swarmd.ingress.marks import (
     MARK,
     MARK_MASK,
     RELAY_ENTRY,
+    RELAY_HOST_SOURCE,
     TABLE,
+    visitor_address,
 )
 from swarmd.ingress.node_sets import NodeSets, node_sets
 from swarmd.ingress.published import (
@@ -182,9 +186,14 @@ class HostRules:
         self._local_tasks: TasksHere = {}
         self._loopback_taken: frozenset[Port] = frozenset()
         self._removed_vnis: frozenset[int] = frozenset()
+        self._has_default_route = True
         self._nodes = NodeSets()
         self._base = _build_base_tables(
-            self._plane, self._nodes, self._loopback_taken, self._removed_vnis
+            self._plane,
+            self._nodes,
+            self._loopback_taken,
+            self._removed_vnis,
+            has_default_route=True,
         )
         self._port_table = _PortTable(self._base.routed)
         self._confined: Confined = {}
@@ -197,6 +206,11 @@ class HostRules:
         """The IPv6 guards that go with the last tables."""
         return self._ipv6
 
+    @property
+    def has_private_visitors(self) -> bool:
+        """Whether the tasks of some nodes see this node's visitors at its ingress address."""
+        return not self._has_default_route and bool(self._nodes.old_gateways)
+
     def of(
         self,
         ports: Published,
@@ -204,19 +218,27 @@ class HostRules:
         left: frozenset[int] = frozenset(),
         *,
         bridge_ports: Iterable[str] = (),
+        has_default_route: bool = True,
     ) -> tuple[Table, Table]:
         """Return the IPv4 and bridge tables, leaving the ports in `taken` to other programs.
 
         `left` has the VXLAN ids of networks that the plane lacks, but whose bridges still exist.
-        `bridge_ports` names the containers' ports on the ingress bridge.
+        `bridge_ports` names the containers' ports on the ingress bridge.  `has_default_route` is
+        about IPv4; see `_visitor_parts`.
         """
         plane = ports.plane
         base = self._base
         table = self._port_table.table
-        has_same_inputs = taken.inside == self._loopback_taken and left == self._removed_vnis
+        has_same_inputs = (
+            taken.inside == self._loopback_taken
+            and left == self._removed_vnis
+            and has_default_route == self._has_default_route
+        )
         if not has_same_inputs or not is_same_but_tasks(self._plane, plane):
             self._nodes = self._nodes.following(self._plane, plane) or node_sets(plane)
-            base = _build_base_tables(plane, self._nodes, taken.inside, left)
+            base = _build_base_tables(
+                plane, self._nodes, taken.inside, left, has_default_route=has_default_route
+            )
             table = table.having(base.routed.parts, instead_of=self._base.routed.parts)
         local_tasks = tasks_here(self._local_tasks, self._plane, plane)
         routed = base.routed
@@ -235,6 +257,7 @@ class HostRules:
         self._base = base
         self._loopback_taken = taken.inside
         self._removed_vnis = left
+        self._has_default_route = has_default_route
         return self._port_table.table, bridged
 
     def _with_local_tasks(
@@ -320,6 +343,8 @@ def _build_base_tables(
     nodes: NodeSets,
     loopback_taken: Collection[Port],
     removed_vnis: Collection[int],
+    *,
+    has_default_route: bool,
 ) -> _BaseTables:
     """Build the guards and the mesh's fixed chains, which depend only on networks and nodes."""
     routed = Table(f"ip {TABLE}")
@@ -337,6 +362,7 @@ def _build_base_tables(
         Set("nodes", "type ether_addr : mark", nodes.marks),
         Set("zones", "typeof ether saddr : ct original zone", nodes.zones),
         *_nat_chains(plane, ingress, nodes, loopback_taken),
+        *_visitor_parts(plane, ingress, nodes, has_default_route=has_default_route),
         *_return_path_chains(ingress),
     ]
     guard_chain = routed.chains["guard_loopback"]
@@ -377,8 +403,28 @@ def _nat_chains(
     if subnets := _cluster_subnets(plane, nodes):
         sources.insert(0, f"ip saddr {{ {', '.join(subnets)} }}")
     snat_rules = tuple(f"{to_backend} {source} snat to {own_address}" for source in sources)
+    visitor = f"ct original ip daddr {RELAY_ENTRY} ip saddr != {RELAY_HOST_SOURCE}"
+    rules = (f"{visitor} {to_backend} jump visitor", *snat_rules)
     # This runs before the engine's own rules, which have priority 100.
-    yield Chain("hide", snat_rules, hook("nat", "postrouting", 90))
+    yield Chain("hide", rules, hook("nat", "postrouting", 90))
+
+
+def _visitor_parts(
+    plane: DataPlane, ingress: PlaneNetwork, nodes: NodeSets, *, has_default_route: bool
+) -> Iterator[Chain | Set]:
+    """Yield the chain that gives a visitor its source address.
+
+    A node before version 0.7 accepts that address only if it has an IPv4 default route.  If this
+    host has none, the others probably have none either.  Their tasks then keep seeing this node's
+    address until they are upgraded, because they would otherwise get no visitors at all.
+    """
+    (own_address,) = ipv4(ingress.node_addresses(plane.node_id))
+    rule = f"snat to {visitor_address(own_address)}"
+    if has_default_route:
+        yield Chain("visitor", (rule,))
+    else:
+        yield Set("old_gateways", "type ipv4_addr", nodes.old_gateways)
+        yield Chain("visitor", (f"rt ip nexthop != @old_gateways {rule}",))
 
 
 def _cluster_subnets(plane: DataPlane, nodes: NodeSets) -> list[str]:

@@ -1,7 +1,9 @@
 """Published services of different projects, and what the tasks of one reach of the other."""
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterator, Sequence
+from contextlib import contextmanager
 from functools import partial
+from ipaddress import IPv4Address
 
 from tests.real.swarm import RealSwarm
 
@@ -19,6 +21,20 @@ SERVE = (
 _ASK = 'for to; do (timeout 3 wget -qO /dev/null "$to" 2>/dev/null && echo "$to") & done; wait'
 
 
+@contextmanager
+def without_default_routes(swarm: RealSwarm) -> Iterator[None]:
+    """The hosts have no IPv4 default route meanwhile, as those with only a public IPv6 address."""
+    hosts = [partial(swarm.lab.run, swarm.host(number)) for number in swarm.numbers]
+    routes = [host(["ip", "route", "show", "default"]).split() for host in hosts]
+    for host in hosts:
+        host(["ip", "route", "del", "default"])
+    try:
+        yield
+    finally:
+        for host, route in zip(hosts, routes, strict=True):
+            host(["ip", "route", "add", *route])
+
+
 class Neighbours:
     """A server on one host, and a caller on each of some hosts, who share a network with it."""
 
@@ -34,10 +50,11 @@ class Neighbours:
         }
         (task,) = swarm.settled("server", 1)
         self._server_address = self._read_ingress(server, task.container_id, "IPAddress")
-        self._gateways = [
-            self._read_ingress(number, container, "Gateway")
+        #: the callers' hosts' own addresses in the ingress network
+        self._gateways = {
+            number: self._read_ingress(number, container, "Gateway")
             for number, container in self._callers.items()
-        ]
+        }
         ingress = swarm.docker(1, "network", "inspect", "-f", "{{.ID}}", "ingress").strip()
         form = "{{range .Endpoint.VirtualIPs}}{{.NetworkID}} {{.Addr}}\n{{end}}"
         lines = swarm.docker(1, "service", "inspect", "-f", form, "server").strip().splitlines()
@@ -46,8 +63,10 @@ class Neighbours:
     def check_open_ways(self, number: int) -> None:
         """A host reaches the closed port.  Its caller reaches the open one, and the shared network."""
         swarm = self._swarm
-        swarm.eventually("loopback answers", partial(swarm.answers, number, "127.0.0.1", CLOSED_PORT))
-        nodes = (*map(swarm.ip, swarm.numbers), *self._gateways)
+        swarm.eventually(
+            "loopback answers", partial(swarm.answers, number, "127.0.0.1", CLOSED_PORT)
+        )
+        nodes = (*map(swarm.ip, swarm.numbers), self._gateways[number])
         targets = ["server:81", "tasks.server:81", *(f"{node}:{OPEN_PORT}" for node in nodes)]
         swarm.eventually(
             f"caller {number} reaches {targets}",
@@ -56,13 +75,19 @@ class Neighbours:
 
     def list_leaks(self, number: int) -> list[str]:
         """Return the ways past the published ports on which a host's caller reaches the server."""
-        nodes = (*map(self._swarm.ip, self._swarm.numbers), *self._gateways)
+        nodes = (*map(self._swarm.ip, self._swarm.numbers), *self._gateways.values())
         server = (self._server_address, self._virtual_address)
         targets = [
             *(f"{node}:{CLOSED_PORT}" for node in nodes),
             *(f"{address}:{port}" for address in server for port in (80, 81, CLOSED_PORT)),
         ]
         return self._list_answering(number, targets)
+
+    def read_visitor(self, number: int) -> IPv4Address:
+        """Return the address at which the server sees an outside client of a host's IPv6 address."""
+        swarm = self._swarm
+        ask = partial(swarm.asked, swarm.numbers[-1] + 1, f"[{swarm.ipv6(number)}]", OPEN_PORT)
+        return IPv4Address(swarm.awaited(f"host {number} answers by IPv6", lambda: ask() or None))
 
     def _create(self, name: str, number: int, *flags: str) -> None:
         command = ("service", "create", "-d", "--no-resolve-image", "--init", "--name", name)

@@ -7,7 +7,7 @@ from itertools import pairwise
 from swarmd.dispatcher.control.addresses import free_addresses
 from swarmd.dispatcher.control.ipv6_pools import SMALL_LENGTH
 from swarmd.errors import BadRequestError, InvalidArgumentError
-from swarmd.ingress.marks import RELAY_NET
+from swarmd.ingress.marks import RELAY_NET, VISITOR_NET
 from swarmd.model.network import LAN_DRIVERS, Network, NetworkSpec
 from swarmd.model.networking.devices import TUNNEL_PREFIX
 
@@ -19,6 +19,7 @@ _RESERVED = {
     "fe80::/10": "link-local addresses",
     TUNNEL_PREFIX: "swarmd's WireGuard links",
     RELAY_NET: "swarmd's IPv6 relay",
+    VISITOR_NET: "swarmd's IPv6 relay",
 }
 
 

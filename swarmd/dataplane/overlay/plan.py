@@ -415,8 +415,9 @@ def _list_sysctls(network: PlaneNetwork, bridge: str) -> Iterator[tuple[str, str
     yield f"net/ipv4/conf/{bridge}/rp_filter", "2"
     # Containers that the engine started at boot have cached the bridge's random MAC address.
     yield f"net/ipv4/conf/{bridge}/arp_notify", "1"
-    if network.is_ingress:
-        # Connections to the node's own 127.0.0.1 are translated too.
+    if network.is_ingress or not network.is_internal:
+        # Connections to the node's own 127.0.0.1 are translated too.  The IPv6 relay is such a
+        # client, and a task answers it by its default route.
         yield f"net/ipv4/conf/{bridge}/route_localnet", "1"
     if network.has_ipv6:
         yield f"net/ipv6/conf/{bridge}/ndisc_notify", "1"

@@ -301,6 +301,7 @@ def plane_node(node: Node) -> PlaneNode | None:
         tunnel_port=description.tunnel_port or TUNNEL_PORT,
         port=description.port,
         other_addresses=description.other_addresses,
+        feature_level=description.feature_level,
     )
 
 

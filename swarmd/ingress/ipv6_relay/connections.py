@@ -10,7 +10,7 @@ from typing import NamedTuple, cast
 
 import msgspec
 
-from swarmd.ingress.marks import RELAY_ENTRY, relayed_port
+from swarmd.ingress.marks import RELAY_ENTRY, RELAY_HOST_SOURCE, relayed_port
 
 #: How many connections or datagrams one callback reads before other sockets get their turn.
 _MAX_READS_PER_EVENT = 64
@@ -31,6 +31,8 @@ _KEEPALIVE_OPTIONS = (
 _PKTINFO = struct.Struct("@16sI")
 #: The SO_LINGER value with which closing a socket resets its connection.
 _LINGER_RESET = struct.pack("ii", 1, 0)
+#: linux/in.h
+_IP_BIND_ADDRESS_NO_PORT = 24
 
 
 class Streams:
@@ -100,6 +102,8 @@ class Streams:
             for sock in (client, server):
                 sock.setblocking(False)
                 _enable_keepalive(sock)
+            client_address, *_ = client.getpeername()
+            _choose_source(server, client_address)
             relay_address, *_ = client.getsockname()
             address = (RELAY_ENTRY, relayed_port(relay_address))
             # `sock_connect` of uvloop would resolve the address in a thread.
@@ -190,6 +194,17 @@ class _Side(asyncio.Protocol):
         elif not other.transport.is_closing():
             _reset_on_close(other.sock)
             other.transport.abort()
+
+
+def _choose_source(upstream: socket.socket, client_address: str) -> None:
+    """Tell the mesh, by the socket's address, if the client is a program of this host.
+
+    The mesh takes every other connection of the relay for a visitor's.  Raises OSError.
+    """
+    if client_address == "::1":
+        # A port that `bind` chooses could not serve connections to several published ports.
+        upstream.setsockopt(socket.IPPROTO_IP, _IP_BIND_ADDRESS_NO_PORT, 1)
+        upstream.bind((RELAY_HOST_SOURCE, 0))
 
 
 def _enable_keepalive(sock: socket.socket) -> None:
@@ -295,6 +310,8 @@ class Datagrams:
             self._close_session(next(iter(self._sessions)))
         upstream = socket.socket(socket.AF_INET, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
         try:
+            client_address, *_ = client.source
+            _choose_source(upstream, client_address)
             upstream.connect((RELAY_ENTRY, relayed_port(client.local_address)))
         except OSError:
             upstream.close()

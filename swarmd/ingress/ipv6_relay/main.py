@@ -3,7 +3,8 @@
 Tasks have IPv4 addresses in the ingress network, and many servers listen on IPv4 only.  The kernel
 does not translate between the families, so `table ip6 swarmd` redirects clients here (`rules`).  The
 new destination address encodes the published port, so the relay needs no configuration.  It uses
-the mesh like any local program, and need not know about tasks.
+the mesh like any local program, and need not know about tasks.  The mesh gives its connections a
+source address that is not private (`marks.VISITOR_NET`).
 
 The relay keeps running while swarmd is down.  Each swarmd process starts a new relay, which takes
 over the sockets so that no client is refused.  The old relay exits after its last connection.  A

@@ -53,6 +53,8 @@ class PlaneNode(Record, frozen=True, kw_only=True, gc=False):
     port: int = 0
     #: more addresses of its host, from which its own connections may come
     other_addresses: tuple[str, ...] = ()
+    #: the feature level of its swarmd; 0 if the leader is older than `LEVEL_0_7`
+    feature_level: int = 0
 
 
 class Endpoint(Record, frozen=True, kw_only=True, gc=False):

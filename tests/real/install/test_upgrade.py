@@ -14,6 +14,7 @@ import pytest
 
 from swarmd import __version__
 from tests.real import steady
+from tests.real.neighbours import Neighbours, without_default_routes
 from tests.real.record_stack import level_of
 from tests.real.swarm import SLEEP, WEB, DockerError, RealSwarm
 from tests.real.upgrading import list_versions
@@ -121,6 +122,37 @@ def test_no_request_is_lost_in_an_upgrade_with_a_step_back(swarm: RealSwarm) -> 
             swarm.settled(f"step{step}", 1)
     assert [way.lost for way in held] == [()] * 4
     assert swarm.settled(steady.SERVICE, 3) == before
+
+
+@pytest.mark.parametrize("swarm", [LATEST], indirect=True, ids=lambda folder: folder.name)
+def test_an_upgraded_node_isolates_tasks_and_marks_visitors_beside_older_ones(
+    swarm: RealSwarm,
+) -> None:
+    swarm.add_ipv6()
+    neighbours = Neighbours(swarm, callers=(1, 2), server=3)
+    neighbours.check_open_ways(2)
+    assert neighbours.list_leaks(2), "the release has the fault"
+    assert neighbours.read_visitor(2).is_private, "the release has the fault"
+
+    def check(caller: int) -> None:
+        swarm.eventually("the caller is isolated", lambda: not neighbours.list_leaks(caller))
+        neighbours.check_open_ways(caller)
+        swarm.eventually("visitors are not private", lambda: neighbours.read_visitor(2).is_global)
+
+    def is_warned() -> bool:
+        return "IPv6 clients at a private" in swarm.docker(2, "info", "--format={{.Warnings}}")
+
+    _upgrade(swarm, 2)  # the caller's node, and not the server's
+    check(2)
+    with without_default_routes(swarm):
+        swarm.eventually("the node warns", is_warned)
+        assert neighbours.read_visitor(2).is_private, "the old node still gets visitors"
+    _upgrade(swarm, 3)  # the server's node, and not the caller's
+    check(1)
+    _upgrade(swarm, 1)
+    with without_default_routes(swarm):
+        check(1)
+        assert not is_warned()
 
 
 @pytest.mark.parametrize(

@@ -3,11 +3,13 @@
 import sys
 from collections.abc import Iterator
 from functools import partial
+from ipaddress import IPv4Address
 from pathlib import Path
 
 import pytest
 
 from tests.real import steady
+from tests.real.neighbours import CLOSED_PORT, OPEN_PORT, Neighbours, without_default_routes
 from tests.real.swarm import WEB, DockerError, RealSwarm
 
 pytestmark = [pytest.mark.real, pytest.mark.shares_swarm]
@@ -125,6 +127,21 @@ def test_published_ports_answer_on_ipv6_addresses_of_all_nodes(served: RealSwarm
         for client, address in ((number, "::1"), (outside, served.ipv6(number))):
             asked = partial(_answers, served, client, address)
             served.eventually(f"host {client} is answered at {address}", asked)
+
+
+def test_a_visitor_is_seen_at_an_address_that_is_not_private(swarm: RealSwarm) -> None:
+    """The server answers by its own network.  Some hosts have no IPv4 beyond their own network."""
+    swarm.add_ipv6()
+    neighbours = Neighbours(swarm, callers=(), server=3)
+    for number in swarm.numbers:
+        assert neighbours.read_visitor(number).is_global
+        for port in (OPEN_PORT, CLOSED_PORT):
+            own_program = swarm.asked(number, "[::1]", port)
+            assert own_program == swarm.asked(number, "127.0.0.1", port)
+            assert IPv4Address(own_program).is_private
+    with without_default_routes(swarm):
+        for number in swarm.numbers:
+            assert neighbours.read_visitor(number).is_global
 
 
 def test_a_closed_firewall_lets_clients_in_and_an_administrators_rules_hold(

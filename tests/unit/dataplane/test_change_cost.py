@@ -114,7 +114,7 @@ async def test_a_join_costs_the_same_among_4000_nodes():
     (small, _) = cost(100)
     (large, text) = cost(4000)
     assert large < 1.2 * small
-    assert [line.split()[:2] for line in text.splitlines()] == [["add", "element"]] * 5
+    assert [line.split()[:2] for line in text.splitlines()] == [["add", "element"]] * 6
 
 
 async def test_removed_services_leave_no_records_behind():

@@ -1,7 +1,14 @@
 """Routes and hairpins: what is missing is added, what is ours and not wanted goes."""
 
 from swarmd.ingress.hairpin import BridgePorts, read_ports
-from swarmd.ingress.routes import Nobody, nobody_lines, own_routes, route_work, wanted_routes
+from swarmd.ingress.routes import (
+    Nobody,
+    has_default_route,
+    nobody_lines,
+    own_routes,
+    route_work,
+    wanted_routes,
+)
 from swarmd.model.networking.dataplane import DataPlane
 from swarmd.ports import Route, RoutingRule
 from tests.planes import plane
@@ -9,6 +16,7 @@ from tests.planes import plane
 ROUTES = [
     Route("10.0.0.102", "swb4096", "10.0.0.2", table=5201, protocol=93),
     Route("10.0.0.101", "swb4096", table=5201, protocol=93),
+    Route("192.88.99.64/26", "swb4096", table=5201, protocol=93),
     Route("default", "swb4096", "169.254.186.1", table=5200, protocol=93),
     Route("10.0.0.0/24", "swb4096", protocol=2),
 ]
@@ -21,6 +29,7 @@ def test_a_remote_task_is_routed_through_its_node() -> None:
     assert work.before == (
         "route replace 10.0.0.101 dev swb4096 table 5201 proto 93",
         "route replace 10.0.0.102 via 10.0.0.2 dev swb4096 onlink table 5201 proto 93",
+        "route replace 192.88.99.64/26 dev swb4096 table 5201 proto 93",
         "route replace default via 169.254.186.1 dev swb4096 onlink table 5200 proto 93",
         "rule add pref 520 fwmark 0x5d000000/0xff000000 lookup 5200 protocol kernel",
     )
@@ -35,6 +44,11 @@ def test_installed_routes_read_back_as_the_wanted_ones() -> None:
     assert wanted_routes(DataPlane()) == own_routes([], [])
     work = route_work(plane(), wanted_routes(plane()))
     assert (work.before, work.after) == ((), ())
+
+
+def test_the_return_path_and_a_route_that_rejects_are_no_default_routes() -> None:
+    assert not has_default_route([*ROUTES, Route("default", is_rejecting=True)])
+    assert has_default_route([*ROUTES, Route("default", "wg0", table=51820)])
 
 
 def test_existing_routes_are_left_alone() -> None:
@@ -77,6 +91,7 @@ def test_leaving_removes_all_our_routes_and_the_routing_rule() -> None:
     assert work.after == (
         "route del 10.0.0.102 table 5201 proto 93",
         "route del 10.0.0.101 table 5201 proto 93",
+        "route del 192.88.99.64/26 table 5201 proto 93",
         "route del default table 5200 proto 93",
         "rule del pref 520 fwmark 0x5d000000/0xff000000 lookup 5200",
     )

@@ -1,15 +1,18 @@
 """The host's tables and a container's, as text; the kernel judges them in `tests/real`."""
 
+import ipaddress
 import re
 
 import msgspec
 import pytest
 
 from swarmd.ingress.guards import ipv6_guards
+from swarmd.ingress.marks import VISITOR_NET
 from swarmd.ingress.published import NO_PORTS, NONE_TAKEN, Taken
 from swarmd.ingress.rules import HostRules
 from swarmd.ingress.virtual_ips.rules import ContainerRules
 from swarmd.linux.firewall.ruleset import changes
+from swarmd.model.features import LEVEL_0_7
 from swarmd.model.ids import NetworkID
 from swarmd.model.networking.dataplane import (
     DataPlane,
@@ -177,6 +180,45 @@ def test_every_address_of_a_node_gets_snat() -> None:
     assert "ip saddr { 10.0.0.0/23 } snat" in text
     assert "ip saddr @hosts snat" in text
     assert "hosts { 10.0.1.9, 192.0.2.1, 192.0.2.2, 192.0.2.3, 203.0.113.5 }" in text
+
+
+def test_visitors_get_an_address_that_is_global_and_differs_by_node() -> None:
+    assert all(address.is_global for address in ipaddress.ip_network(VISITOR_NET))
+    for node in (1, 2):
+        assert lines(host_rules(plane(node)), "add rule ip swarmd visitor ") == [
+            f"add rule ip swarmd visitor snat to 192.88.99.{64 + node}"
+        ]
+
+
+@pytest.mark.parametrize(
+    ("level", "has_default_route", "spared"),
+    [
+        (LEVEL_0_7, True, None),
+        (LEVEL_0_7 - 1, True, None),
+        (LEVEL_0_7, False, set()),
+        (LEVEL_0_7 - 1, False, {"10.0.0.2", "10.0.0.3"}),
+    ],
+)
+def test_old_nodes_get_visitors_from_the_nodes_address_only_without_a_default_route(
+    level: int, has_default_route: bool, spared: set[str] | None
+) -> None:
+    nodes = tuple(msgspec.structs.replace(node, feature_level=level) for node in plane().nodes)
+    ports = NO_PORTS.following(msgspec.structs.replace(plane(), nodes=nodes))
+    rules = HostRules()
+    table, _ = rules.of(ports, has_default_route=has_default_route)
+    old_gateways = table.sets.get("old_gateways")
+    assert (old_gateways and set(old_gateways.elements)) == spared
+    assert rules.has_private_visitors == bool(spared)
+
+
+def test_a_container_gets_no_virtual_address_of_the_ingress_network() -> None:
+    (service,) = plane().services
+    ingress, stack = service.networks
+    parts = (msgspec.structs.replace(ingress, virtual_ips=("10.0.0.200",)), stack)
+    services = (msgspec.structs.replace(service, networks=parts),)
+    text = container_rules(msgspec.structs.replace(plane(), services=services), WEB)
+    assert "10.0.1.200" in text
+    assert "10.0.0.200" not in text
 
 
 def test_only_nodes_may_send_frames_of_our_networks() -> None:

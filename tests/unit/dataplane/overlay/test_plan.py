@@ -52,6 +52,7 @@ async def test_a_network_is_an_engine_bridge_with_one_port_and_an_entry_for_ever
         "net/ipv4/conf/swb4096/rp_filter": "2",
         "net/ipv4/conf/swb4096/route_localnet": "1",
         "net/ipv4/conf/swb4097/rp_filter": "2",
+        "net/ipv4/conf/swb4097/route_localnet": "1",
         "net/ipv4/conf/swb4096/arp_notify": "1",
         "net/ipv4/conf/swb4097/arp_notify": "1",
     }
