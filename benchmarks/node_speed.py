@@ -266,6 +266,7 @@ class Node:
             idle_relay=None,
             proxy=SimpleNamespace(may_run=lambda: False, list_busy_addresses=None),
             probe=self._probe,
+            tunnel_probe=self._probe,
             supervise=lambda _name, run: run(),
         )
         delivery: Any = SimpleNamespace(tell=None, is_behind_nat=lambda _: False)

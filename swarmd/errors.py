@@ -76,6 +76,7 @@ class ErrorCode(StrEnum):
     STACK_NOT_FOUND = "stack-not-found"
     TOO_LARGE = "too-large"
     TOO_OLD = "too-old"
+    TUNNEL_NEEDED = "tunnel-needed"
     UNKNOWN_CALL = "unknown-call"
     UNREACHABLE = "unreachable"
     UPGRADING = "upgrading"

@@ -10,6 +10,7 @@ from swarmd.defaults import TUNNEL_PORT
 from swarmd.model.containers.docker_socket import HeldSocket
 from swarmd.model.features import FIRST_LEVEL
 from swarmd.model.node import (
+    EncryptionSwitch,
     EngineDescription,
     NodeDescription,
     Plugin,
@@ -38,9 +39,10 @@ class NodeFacts(msgspec.Struct, frozen=True, kw_only=True):
     subnets: tuple[str, ...] = ()
     #: the feature level of this swarmd, which tells the leader what tasks the node can run
     feature_level: int = FIRST_LEVEL
-    #: the public WireGuard key; empty if this node has no encrypted networks
+    #: the public WireGuard key; empty if this node cannot encrypt
     tunnel_key: str = ""
     tunnel_port: int = TUNNEL_PORT
+    encryption_switch: EncryptionSwitch | None = None
     #: TCP port that the node advertises
     port: int = 0
     #: the permissions that `--allow` grants
@@ -74,6 +76,7 @@ def describe(info: EngineInfo | None, facts: NodeFacts) -> NodeDescription:
             feature_level=facts.feature_level,
             tunnel_key=facts.tunnel_key,
             tunnel_port=facts.tunnel_port,
+            encryption_switch=facts.encryption_switch,
             port=facts.port,
             grants=facts.grants,
             other_addresses=facts.other_addresses,
@@ -104,6 +107,7 @@ def describe(info: EngineInfo | None, facts: NodeFacts) -> NodeDescription:
         feature_level=facts.feature_level,
         tunnel_key=facts.tunnel_key,
         tunnel_port=facts.tunnel_port,
+        encryption_switch=facts.encryption_switch,
         port=facts.port,
         grants=facts.grants,
         other_addresses=facts.other_addresses,

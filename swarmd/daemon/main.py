@@ -79,6 +79,7 @@ from swarmd.linux.networking.kernel import LinuxKernel
 from swarmd.linux.storage.pool import BtrfsPool
 from swarmd.linux.storage.pool_setup import HostPoolMaker
 from swarmd.linux.task_probes import NamespaceProbes
+from swarmd.model.networking.devices import TO_TUNNEL
 from swarmd.model.spec import GenericResource, generic_resource
 from swarmd.net.https import HTTPSigners
 from swarmd.net.prometheus import HTTPPrometheus
@@ -273,6 +274,7 @@ async def _run(
                 acme=AcmeClient(),
                 resolver_sockets=listen,
                 probe=is_answered,
+                tunnel_probe=partial(is_answered, mark=TO_TUNNEL),
                 standby=Standby(kernel, Path(f"{root_for(config.state_dir)}-names")),
                 load_manager_code=load_manager_code,
                 idle_relay=relay,

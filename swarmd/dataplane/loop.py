@@ -29,8 +29,10 @@ from swarmd.dataplane.dns.server import Resolver
 from swarmd.dataplane.dns.upstreams import Upstreams
 from swarmd.dataplane.local_tasks import attached_tasks, with_host_ports, with_own_servers
 from swarmd.dataplane.open_requests import OpenRequests
+from swarmd.dataplane.overlay import pairs
 from swarmd.dataplane.overlay.apply import leave as leave_overlay
 from swarmd.dataplane.overlay.loop import OverlayLoop
+from swarmd.dataplane.overlay.pair_switch import PairSwitch
 from swarmd.dataplane.overlay.prober import Prober
 from swarmd.dataplane.overlay.routing import RouteLoop
 from swarmd.dataplane.standalone import StandaloneLoop, StandalonePorts
@@ -56,7 +58,7 @@ from swarmd.model.networking.dataplane import (
     PlaneNetwork,
     PlaneNode,
 )
-from swarmd.model.networking.devices import BRIDGE_PREFIX, VXLAN_PREFIX
+from swarmd.model.networking.devices import BRIDGE_PREFIX, TUNNEL, VXLAN_PREFIX
 from swarmd.model.networking.segments import split
 from swarmd.model.task import Task
 from swarmd.peers.pool import ConnectionPool
@@ -93,12 +95,15 @@ class DataPlanes:
             ports.kernel,
             on_made=self._mesh.resync,
             on_host=on_host,
+            on_applied=self._try_tunnels,
             name_servers=lambda: upstreams().needed,
             repairs=self._repairs,
             guarded=self._mesh.guarded,
         )
         self.connection_counts = self._mesh.connection_counts
         self.tunnel = self._overlay.tunnel
+        self.switch = PairSwitch(ports.tunnel_probe, self._overlay.switch_to_tunnel, on_host)
+        self.meet = self._overlay.meet
         self._ipv6_nat = IPv6Nat(ports.kernel, self._distribute_plane)
         self._vips = VipLoop(ports.kernel, repairs=self._repairs, ipv6_nat=self._ipv6_nat)
         self.container_counts = ContainerCounts(ports.kernel, ports.clock, self._vips.counting_pids)
@@ -177,6 +182,7 @@ class DataPlanes:
                 ("node-local networks", self.local.run),
                 ("ways", self._prober.run),
                 ("encrypted ways", self._tunnel_prober.run),
+                ("switch to encryption", self.switch.run),
                 ("mesh", self._mesh.run),
                 ("relay", self._mesh.relaying.run),
                 ("vips", self._vips.run),
@@ -232,19 +238,24 @@ class DataPlanes:
         self._has_plane.set()
         self._distribute_plane()
 
+    def _try_tunnels(self, plane: DataPlane) -> None:
+        self.switch.follow(plane, self._overlay.pair_router.pairs, has_tunnel=self.tunnel.is_up)
+
     async def _watch_links(self) -> None:
-        """Resync at once when a bridge or a VXLAN device is deleted, so that it is recreated."""
+        """Resync at once when one of swarmd's links is deleted, so that it is recreated."""
         async with contextlib.aclosing(self._ports.kernel.links_gone()) as names:
             async for name in names:
-                if not name or name.startswith((BRIDGE_PREFIX, VXLAN_PREFIX)):
+                if not name or name == TUNNEL or name.startswith((BRIDGE_PREFIX, VXLAN_PREFIX)):
                     self.resync()
 
     async def _watch_rules(self) -> None:
-        """Repair the mesh's rules at once when another program removes them or adds its own."""
+        """Repair swarmd's rules at once when another program removes them or adds its own."""
         async with contextlib.aclosing(self._ports.kernel.rules_touched()) as places:
             async for table, chain in places:
                 if is_ours(table, chain):
                     self._mesh.resync()
+                if table == pairs.TABLE and not chain:
+                    self._overlay.resync()
 
     def _distribute_plane(self) -> None:
         """Pass the plane, without its dead backends, to all network loops."""
@@ -286,6 +297,7 @@ class DataPlanes:
                 await leave_overlay(self._ports.engine, self._ports.kernel)
             finally:
                 await leave_mesh(self._ports.kernel)
+            await self._overlay.pair_router.remove()
             await self.tunnel.remove()
         except (EngineError, OSError) as error:
             log.warning(
@@ -488,6 +500,7 @@ class DataPlanes:
         self._withdrawals.live(node_id, is_alive=is_alive)
         self._tunnel_prober.live(node_id, is_alive=is_alive)
         self._prober.live(node_id, is_alive=is_alive)
+        self.switch.live(node_id, is_alive=is_alive)
         self._distribute_plane()
 
     def on_left(self, node_id: NodeID, *, has_left: bool) -> None:

@@ -20,6 +20,7 @@ from swarmd.model.assignment import SessionRequest
 from swarmd.model.features import NOTED_LEAVES_LEVEL, SPARED_LEVEL
 from swarmd.model.ids import NodeID
 from swarmd.model.names import LEFT_MESSAGE
+from swarmd.model.networking.devices import WIREGUARD_KEY
 from swarmd.model.node import (
     MAX_REMOTE_VOLUMES,
     MOST_OTHER_ADDRESSES,
@@ -45,9 +46,6 @@ MOST_HOSTNAME_CHARS = 255
 _MAX_VERSION_CHARS = 64
 #: Enough for hundreds of labels, plugins and host networks.
 MOST_DESCRIPTION_BYTES = 256 * 1024
-#: A WireGuard public key, which is 32 bytes in base64.  `wg` accepts no other spelling of the last
-#: bits, and rejects all peers if it cannot read one key.
-_WIREGUARD_KEY = re.compile(r"[A-Za-z0-9+/]{42}[AEIMQUYcgkosw048]=")
 _BASE64 = re.compile(r"(?:[A-Za-z0-9+/]{4})*(?:[A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)?")
 _PORTS = range(1 << 16)
 #: How long a node's engine may be unreachable before its tasks move.
@@ -191,7 +189,7 @@ def _sanitize_tunnel_key(view: View, node: Node, text: str, host: str) -> str:
     If two nodes shared a key, one would get the traffic of both.  However, a host that lost its
     state and joined again may keep the key of its former node.
     """
-    if not _WIREGUARD_KEY.fullmatch(text):
+    if not WIREGUARD_KEY.fullmatch(text):
         return ""
     if node.description is not None and text == node.description.tunnel_key:
         return text

@@ -14,6 +14,7 @@ stranded     what becomes of the slots of a host that is down, and whether to ac
 clocks       wrong clocks, and a wrong time of the swarm
 node_faults  what nodes report: proxies, networks, crashing loops, OOM kills, take-overs
 paths        blocked paths of the overlay networks
+encryption   traffic between nodes that is not encrypted, and should be
 services     missing replicas and crash loops
 slow_starts  tasks that take too long to get ready
 answers      routes whose clients get errors, and ejected tasks

@@ -19,6 +19,7 @@ from swarmd.health.branches import find_branch_problems
 from swarmd.health.clocks import find_wrong_clocks
 from swarmd.health.data_moves import find_unmoved_data
 from swarmd.health.earlier_data import find_earlier_backups, find_renamed_projects
+from swarmd.health.encryption import find_plain_traffic
 from swarmd.health.expiries import find_stalled_expiries
 from swarmd.health.failovers import examine_failovers
 from swarmd.health.floating import find_floating_problems
@@ -150,6 +151,7 @@ def examine(view: View, facts: Facts, crypto: Crypto, now: Timestamp) -> Iterato
     yield from find_mirror_problems(view, reported, now)
     yield None
     yield from find_blocked_paths(view, reported, facts, now)
+    yield from find_plain_traffic(view)
     yield from find_floating_problems(view, reported)
     judge = Judge(view, now)
     examiner = Examiner(judge)

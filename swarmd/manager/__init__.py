@@ -12,6 +12,7 @@ On every manager:
     hooks         the callbacks that a node, its role watcher and its manager are given
     raft_join     the rules for becoming a Raft member
     ca_server     admits nodes and renews their certificates
+    join_tunnels  has a joining host try its tunnel first
     signer        signs certificates with the swarm's key or an external CA
     autolock      applies autolock changes to the disk
     secret_keys   destroys the keys of removed secrets
@@ -29,6 +30,7 @@ Only on the leader:
     witness             transfers leadership if this manager is a witness, which should only vote
     root_rotation       completes a rotation of the root certificate
     gossip_keys         rotates the gossip key twice a day, and all keys after a removal
+    encryption_switch   enforces encryption once all nodes have switched
     recovered_records   records a recovery or restore, and demotes the other managers
     announce_leader     sends the leader's address to the nodes after a recovery
     lazy_loops          imports the loops of features that most swarms do not use

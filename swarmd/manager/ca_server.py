@@ -23,6 +23,7 @@ from swarmd.errors import (
     UnavailableError,
 )
 from swarmd.lib.redact import redacted
+from swarmd.manager.join_tunnels import check_untried_host
 from swarmd.manager.signer import Signer
 from swarmd.model.assignment import ManagerAddress
 from swarmd.model.cluster import Cluster, Lock, to_logical_time
@@ -48,6 +49,10 @@ class JoinCall(msgspec.Struct, frozen=True, kw_only=True):
     token: str
     request: str
     availability: Availability = Availability.ACTIVE
+    #: empty if it is the address from which the node calls
+    data_path_address: str = ""
+    #: see `join_tunnels`
+    has_tried_tunnel: bool = False
 
     def __repr__(self) -> str:
         return redacted(self, "token")
@@ -100,11 +105,14 @@ class Authority:
         """Return the root certificate as PEM.  The caller checks it against its join token."""
         return self._cluster().root_certificate.encode()
 
-    async def join(self, _peer: Peer, payload: bytes) -> bytes:
+    async def join(self, peer: Peer, payload: bytes) -> bytes:
         """Admit a node to the swarm: `JoinCall` → `Issued`."""
+        call = unpack(payload, JoinCall)
+        is_forwarded = peer.role == Role.MANAGER
+        if not (call.has_tried_tunnel or is_forwarded):
+            check_untried_host(self._store.view(), call.token, call.data_path_address or peer.host)
         if not self._is_leader():
             return await self._to_leader(methods.JOIN, payload)
-        call = unpack(payload, JoinCall)
         invited = find_invited(call.token, self._cluster(), self._store.view().nodes().values())
         role = invited.role if invited else role_of_token(call.token, self._cluster())
         node_id = invited.id if invited else NodeID(id_from("node", call.request))

@@ -8,6 +8,7 @@ from swarmd.dispatcher.down_checks import Witness
 from swarmd.health.writer_faults import CollectWriters
 from swarmd.images.sources import EnsureOn, FindCopy, OfferOn, PullOn
 from swarmd.manager.announce_leader import Announce
+from swarmd.manager.join_tunnels import Meet
 from swarmd.model.assignment import ManagerAddress
 from swarmd.net.serve import Handler
 from swarmd.ports import Credentials
@@ -48,6 +49,7 @@ class RoleWatcherHooks(msgspec.Struct, frozen=True, kw_only=True):
     believes: Believes
     #: tells a node where the managers are
     announce: Announce
+    meet: Meet
     usage: CollectUsage
     samples: ReadSamples
     pull_on: PullOn

@@ -21,6 +21,7 @@ from swarmd.lib.bell import Bell
 from swarmd.manager.announce_leader import LeaderAnnouncer
 from swarmd.manager.atomic_deployments import AtomicDeployments
 from swarmd.manager.canary_verdicts import CanaryVerdicts
+from swarmd.manager.encryption_switch import complete_switches
 from swarmd.manager.gossip_keys import GossipKeys
 from swarmd.manager.hooks import RoleWatcherHooks
 from swarmd.manager.lazy_loops import list_needed_loops, make_lazy_loops
@@ -124,6 +125,7 @@ class LeaderLoops:
                 ("membership", self._membership.run),
                 ("witness", lambda: give_lead_away(self._store, self._raft)),
                 ("gossip keys", self._gossip_keys.run),
+                ("encryption", lambda: complete_switches(self._store)),
                 ("root rotation", self._root_rotation.run),
                 ("stack cleanup", lambda: clean_up(self._store)),
                 ("atomic deployments", self._deployments.run),

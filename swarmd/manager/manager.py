@@ -6,6 +6,7 @@ Each term of leadership gets a new `LeaderLoops`, which ends with the term.
 import asyncio
 import logging
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
+from functools import partial
 
 import msgspec
 
@@ -20,6 +21,7 @@ from swarmd.manager._lease_relay import LeaseRelay
 from swarmd.manager._quorum_watch import QuorumWatch
 from swarmd.manager.ca_server import Authority
 from swarmd.manager.hooks import ManagerHooks
+from swarmd.manager.join_tunnels import answer_meet
 from swarmd.manager.leader_loops import LeaderLoops
 from swarmd.manager.raft_join import EnlistCall, demand_level, enlisted_member
 from swarmd.manager.raft_membership import remembering
@@ -339,6 +341,7 @@ class Manager:
             **relay.handlers(),
             methods.ROOT: self.authority.root,
             methods.JOIN: self.authority.join,
+            methods.MEET: partial(answer_meet, self.store, self._hooks.node.meet),
             methods.RENEW: self.authority.renew,
             methods.LOCK: self.authority.lock,
             methods.MANAGERS: self._managers,

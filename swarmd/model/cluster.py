@@ -14,6 +14,7 @@ from swarmd.lib.redact import redacted
 from swarmd.model.base import NO_LABELS, Labels, Record
 from swarmd.model.ids import ClusterID, NodeID
 from swarmd.model.meta import Meta
+from swarmd.model.networking.encryption import Encryption
 from swarmd.model.spec import SECOND, Driver
 from swarmd.model.time_reset import TimeReset
 from swarmd.model.user import Token, User
@@ -229,6 +230,8 @@ class Cluster(Record, frozen=True, kw_only=True):
     used_invitations: Mapping[NodeID, str] = {}
     #: from `model.features.REPOSITORY_PROBES_LEVEL` on
     repository_failures: RepositoryFailures | None = None
+    #: the pairs of nodes that have all switched to their tunnels; from `model.features.LEVEL_0_7` on
+    enforced_encryption: Encryption = Encryption.NONE
 
     def __repr__(self) -> str:
         return redacted(self, "root_key", "gossip_keys")

@@ -14,6 +14,7 @@ from swarmd.model.cluster import Cluster
 from swarmd.model.features import FIRST_LEVEL
 from swarmd.model.ids import NetworkID, NodeID, TaskID
 from swarmd.model.meta import Meta
+from swarmd.model.networking.encryption import Encryption
 from swarmd.model.settings import WITNESS
 from swarmd.model.spec import GenericResource, Platform
 from swarmd.model.storage.homes import NO_CHANGES, HomeChanges
@@ -120,6 +121,15 @@ class PoolState(StrEnum):
 MAX_REMOTE_VOLUMES = 500
 
 
+class EncryptionSwitch(Record, frozen=True, kw_only=True):
+    """How far a node is with switching its pairs to the tunnel."""
+
+    #: the pairs that it switches
+    encryption: Encryption
+    #: some of the living nodes to which it still sends plain traffic, if there are any
+    plain_peers: tuple[NodeID, ...] = ()
+
+
 class NodeDescription(Record, frozen=True, kw_only=True):
     """A node's description of itself, which is refreshed every 20 s."""
 
@@ -171,6 +181,8 @@ class NodeDescription(Record, frozen=True, kw_only=True):
     #: the engine's volumes that have a driver or options, as for NFS; a node before
     #: `LEVEL_0_7` reports none
     remote_volumes: tuple[str, ...] = ()
+    #: set only while the swarm switches to encryption, which it does from `LEVEL_0_7` on
+    encryption_switch: EncryptionSwitch | None = None
 
 
 class NodeStatus(Record, frozen=True, kw_only=True):
@@ -252,6 +264,12 @@ class Node(Record, frozen=True, kw_only=True, weakref=True):
     def hostname(self) -> str:
         """The node's hostname; empty until it has described itself."""
         return self.description.hostname if self.description else ""
+
+    @property
+    def data_path(self) -> str:
+        """The address to which other nodes send VXLAN; empty until the node has registered."""
+        chosen = self.description.data_path_address if self.description else ""
+        return self.status.addr and (chosen or self.status.addr)
 
     @property
     def feature_level(self) -> int:

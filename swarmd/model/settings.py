@@ -18,6 +18,7 @@ from swarmd.model import features
 from swarmd.model.containers import container_settings
 from swarmd.model.deployment import project, rollout
 from swarmd.model.labels import ONE_SHOT_LABEL
+from swarmd.model.networking.encryption import Encryption
 from swarmd.model.routing import routes
 from swarmd.model.setting_types import (
     COMMA_LIST,
@@ -352,7 +353,7 @@ MANAGER_GRACE = _define(
 ENCRYPT_DATA = _define(
     "swarmd.encrypt-data",
     YES_NO,
-    "Encrypt traffic between nodes in overlay networks created from now on",
+    "Encrypt the traffic between all nodes, or with =false between none",
     of="swarm",
 )
 
@@ -633,9 +634,10 @@ def manager_grace(labels: Mapping[str, str]) -> int:
     return int(value(labels, MANAGER_GRACE))
 
 
-def encrypts_data(labels: Mapping[str, str]) -> bool:
-    """Whether networks made from now on are encrypted."""
-    return labels.get(ENCRYPT_DATA) == "yes"
+def read_encryption(swarm_labels: Mapping[str, str]) -> Encryption:
+    """Return what the swarm's setting `--encrypt-data` asks for."""
+    by_value = {"yes": Encryption.ALL, "no": Encryption.NONE}
+    return by_value.get(swarm_labels.get(ENCRYPT_DATA, ""), Encryption.PUBLIC)
 
 
 def check_swarm_settings(labels: Mapping[str, str]) -> None:

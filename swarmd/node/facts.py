@@ -31,6 +31,7 @@ def current_facts(
         subnets=planes.host_subnets,
         feature_level=FEATURE_LEVEL,
         tunnel_key=planes.tunnel.public_key,
+        encryption_switch=planes.switch.report,
         port=port,
         other_addresses=tuple(address for address in planes.host_addresses if address != host),
     )

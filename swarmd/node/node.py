@@ -248,6 +248,7 @@ class Node:
             witness=witness,
             believes=self.trust.believes_member,
             announce=self._announce,
+            meet=self.planes.meet,
             usage=self.collector.current,
             writers=self.volumes.collect_writers,
             volumes=self.volumes,

@@ -15,6 +15,7 @@ SNAPSHOT = b"snapshot"
 #: The names of the calls.  "A → B" in a comment means that the request is A and the answer B.
 ROOT = "ca.root"
 JOIN = "ca.join"
+MEET = "ca.meet"
 RENEW = "ca.renew"
 LOCK = "ca.lock"
 MANAGERS = "dispatcher.managers"
@@ -118,6 +119,7 @@ FOUND = "node.found"
 RULES: Mapping[str, Access] = {
     ROOT: Access.ANYBODY,
     JOIN: Access.ANYBODY,
+    MEET: Access.ANYBODY,
     RENEW: Access.RETURNING,
     LOCK: Access.MANAGERS,
     MANAGERS: Access.RETURNING,

@@ -68,6 +68,8 @@ class Ports(msgspec.Struct, frozen=True, kw_only=True):
     resolver_sockets: Listen
     #: whether anything comes back from a node's address in a cluster network
     probe: Probe
+    #: like `probe`, but through the tunnel, whichever way other packets to that node take
+    tunnel_probe: Probe
     #: answers containers' DNS queries while the daemon is stopped; None if the daemon has no process
     #: of its own, as in the simulator
     standby: StandbyResolver | None = None

@@ -190,6 +190,7 @@ class World:
             acme=self.acme,
             resolver_sockets=kernel.listen,
             probe=self.probe_from(host),
+            tunnel_probe=self.probe_from(host),
             echo=Probes(self.fabric, host),
         )
         facts = NodeFacts(hostname=host.name, grants=self.grants, held_socket=machine.held_socket)

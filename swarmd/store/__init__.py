@@ -27,6 +27,7 @@ The log and the tables:
     find             looks objects up by id, name or prefix
     usage            an index of the resources that each node's tasks use
     marks            the keys by which nodes are indexed
+    encryption       tells which nodes encrypt their traffic, and when all have begun to
     stacks           copies objects into stack revisions, and finds the objects of a revision
 
 History and time:

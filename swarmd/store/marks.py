@@ -8,6 +8,7 @@ A *home* is the node that has the data of one replica of a service, and a *home 
 and lost.  An *old copy* is a volume that stayed behind when its data moved to another node.
 """
 
+from swarmd.model.networking.encryption import is_private
 from swarmd.model.node import Node, NodeState, Role
 from swarmd.model.settings import home_service
 from swarmd.model.storage.data_labels import OLD_COPY, old_copy_label
@@ -19,6 +20,8 @@ MANAGING = "managing"
 REMEMBERING = "remembering"
 #: A node that is not down, although its engine does not answer.
 ENGINELESS = "engineless"
+#: A node whose data path is a public address.
+PUBLIC = "public"
 #: A node with any copy that is marked as old.
 WITH_OLD_COPIES = OLD_COPY
 
@@ -72,4 +75,6 @@ def marks_of(node: Node) -> set[str]:
         marks.update(map(with_remote_volume, node.description.remote_volumes))
     if node.description and node.description.tunnel_key:
         marks.add(with_tunnel_key(node.description.tunnel_key))
+    if node.data_path and not is_private(node.data_path):
+        marks.add(PUBLIC)
     return marks

@@ -19,7 +19,7 @@ OWN_LOOPS = {
 #: Modules that read the messages of other software, which has no codes.  `old_errors` reads swarmd's.
 FOREIGN_MESSAGES = {
     "the engine": "agent.files agent.node_local agent.outcome engine._removal engine.calls "
-    "engine.client dataplane.overlay.apply images.room volumes.take_over.installation",
+    "engine.client dataplane.overlay.apply dataplane.overlay.wireguard images.room volumes.take_over.installation",
     "a registry": "engine.tags",
     "nft": "ingress.udp_flows",
     "msgspec": "api.read",

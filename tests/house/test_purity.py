@@ -59,10 +59,12 @@ IO = {
     "client": "background duplex files http https managers named_swarms operations planned polling progress remembered ssh",
     "console": "access apps assets client feed main planner projects server stacks terminal volumes",
     "daemon": "daemon deferred follower footprint import_guard main metrics_server node_runner preflight systemd task_api",
-    "daemon.lifecycle": "_living_managers init join leave recover restore transfer_leadership vacate",
+    "daemon.lifecycle": (
+        "_living_managers _tunnel_trial init join leave recover restore transfer_leadership vacate"
+    ),
     "dataplane": "_resets loop nameservers open_requests standalone stream withdrawal_delivery withdrawals",
     "dataplane.dns": "forward probe saved_names server sockets standby",
-    "dataplane.overlay": "loop prober routing tunnel",
+    "dataplane.overlay": "loop pair_switch prober routing tunnel",
     "deploy": "checkout _volumes folder_scans followed_commit follower git tar_streams volume_targets files inputs project revision stored",
     "deploy.planner": "data folders take_over",
     "deploy.ship": "_streaming known_layers archives copies docker push receiver steps tags",

@@ -54,12 +54,14 @@ from swarmd.model.network import (
     wished_vnis,
 )
 from swarmd.model.networking.devices import NETWORK_LABEL
+from swarmd.model.networking.encryption import Encryption
 from swarmd.model.networking.extensions import EXTENDS_LABEL, read_extended
 from swarmd.model.node import Node, NodeState, Role
 from swarmd.model.node_steps import advise_removing
 from swarmd.model.routing.routes import is_in_mesh
-from swarmd.model.settings import encrypts_data
+from swarmd.model.settings import read_encryption
 from swarmd.ports import Timestamp
+from swarmd.store.encryption import get_enforced
 from swarmd.store.entry import Change, Delete, Kind, PutContainer, PutNetwork, level_of
 from swarmd.store.find import check_new, find_network
 from swarmd.store.losses import list_stranded_slots
@@ -299,9 +301,12 @@ def _advise_on_lost_address(view: View, node: Node, cause: str, now: Timestamp) 
 
 
 def _apply_default_encryption(view: View, spec: NetworkSpec) -> NetworkSpec:
-    """Return the spec with the encryption option, if the swarm encrypts new networks."""
-    is_wanted = view.cluster is not None and encrypts_data(view.cluster.spec.labels)
-    if not is_wanted or spec.ingress or spec.is_node_local or spec.is_encrypted:
+    """Return the spec with the encryption option, if all pairs are to encrypt, and some do not yet."""
+    cluster = view.cluster
+    is_wanted = cluster is not None and read_encryption(cluster.spec.labels) is Encryption.ALL
+    if not is_wanted or get_enforced(cluster) is Encryption.ALL:
+        return spec
+    if spec.ingress or spec.is_node_local or spec.is_encrypted:
         return spec
     return msgspec.structs.replace(spec, options={**spec.options, ENCRYPTED: ""})
 

@@ -9,6 +9,7 @@ join                 exchanges a join token for a certificate
 leave                settles the node's data, notifies the other nodes and cleans up
 recover              continues with one manager after the majority is lost
 restore              restores a swarm from a backup
+_tunnel_trial        tries WireGuard with a manager before a join
 _living_managers     refuses a restore while a manager of that swarm answers
 transfer_leadership  makes another manager the leader
 vacate               moves mirrored slots and stops the tasks, before the host stops

@@ -29,6 +29,7 @@ from swarmd.model.features import LOG_ROTATION_LEVEL
 from swarmd.model.ids import ClusterID, NetworkID, NodeID, RequestID, id_from, id_of
 from swarmd.model.network import IPAMConfig, Network, NetworkSpec
 from swarmd.model.node import Availability, Member, NodeSpec, NodeStatus, Role, limit_availability
+from swarmd.model.settings import read_encryption
 from swarmd.model.spec import SECOND
 from swarmd.node.node import Node
 from swarmd.peers.addresses import Addresses
@@ -98,6 +99,7 @@ def found(
         data_path_port=founding.data_path_port,
         feature_level=FEATURE_LEVEL,
         rotates_logs=FEATURE_LEVEL >= LOG_ROTATION_LEVEL,
+        enforced_encryption=read_encryption(founding.spec.labels),
         lock=next_lock(
             Lock(),
             is_wanted=founding.spec.encryption_config.auto_lock_managers,

@@ -11,16 +11,21 @@ import msgspec
 
 from swarmd.ca.authorize import AccessPolicy, authorize_server
 from swarmd.ca.tokens import JoinToken, check_root, parse_token
+from swarmd.daemon.lifecycle._tunnel_trial import try_tunnel
 from swarmd.daemon.node_runner import READY_S, NodeRunner
+from swarmd.defaults import TUNNEL_PORT
 from swarmd.errors import (
     BadRequestError,
     ErrorCode,
     NoLeaderError,
     OutcomeUnknownError,
+    PreconditionError,
     UnavailableError,
 )
 from swarmd.lib.redact import redacted
 from swarmd.manager.ca_server import Issued, JoinCall
+from swarmd.manager.join_tunnels import MeetCall
+from swarmd.model.networking.encryption import TunnelEnd
 from swarmd.model.node import Availability, Role
 from swarmd.node.node import Node
 from swarmd.peers import methods
@@ -52,6 +57,7 @@ class Joining(msgspec.Struct, frozen=True, kw_only=True):
     advertise_address: Address
     data_path_address: str = ""
     availability: Availability = Availability.ACTIVE
+    tunnel_port: int = TUNNEL_PORT
 
     def __repr__(self) -> str:
         return redacted(self, "token")
@@ -66,6 +72,7 @@ async def begin(request: JoinRequest, addresses: Addresses, runner: NodeRunner) 
         advertise_address=addresses.advertise,
         data_path_address=addresses.data_path,
         availability=request.availability,
+        tunnel_port=runner.settings.facts.tunnel_port,
     )
     identity = await join(joining, runner.ports)
     try:
@@ -116,13 +123,18 @@ async def join(joining: Joining, ports: Ports) -> Identity:
         )
     token = parse_token(joining.token)
     request, key = ports.crypto.new_request()
-    call = JoinCall(token=joining.token, request=request, availability=joining.availability)
+    call = JoinCall(
+        token=joining.token,
+        request=request,
+        availability=joining.availability,
+        data_path_address=joining.data_path_address,
+    )
     give_up_at = ports.clock.monotonic() + JOIN_CALL_S
     while True:
         is_worth_a_retry = False
         for address in joining.remote_addresses:
             try:
-                issued = await _request_admission(address, call, token, ports)
+                issued = await _request_admission(address, call, token, joining.tunnel_port, ports)
             except UnavailableError as unavailable:
                 error = unavailable
                 is_worth_a_retry |= isinstance(error, NoLeaderError | OutcomeUnknownError)
@@ -134,17 +146,36 @@ async def join(joining: Joining, ports: Ports) -> Identity:
 
 
 async def _request_admission(
-    address: str, call: JoinCall, token: JoinToken, ports: Ports
+    address: str, call: JoinCall, token: JoinToken, tunnel_port: int, ports: Ports
 ) -> Issued:
     unverified = ConnectionPool(ports.network, Credentials, _accept_any_server)
     answer = await unverified.call_once(address, methods.ROOT, b"", timeout_s=JOIN_CALL_S)
     root = answer.decode("ascii", "replace")
     check_root(token, root)
     verified = _links_to_manager(root, ports)
-    answer = await verified.call_once(
-        address, methods.JOIN, pack(call), timeout_s=JOIN_CALL_S, is_write=True
-    )
-    return unpack(answer, Issued)
+
+    async def ask(call: JoinCall) -> Issued:
+        answer = await verified.call_once(
+            address, methods.JOIN, pack(call), timeout_s=JOIN_CALL_S, is_write=True
+        )
+        return unpack(answer, Issued)
+
+    async def meet(key: str) -> TunnelEnd:
+        request = MeetCall(
+            token=call.token, key=key, port=tunnel_port, data_path_address=call.data_path_address
+        )
+        answer = await verified.call_once(
+            address, methods.MEET, pack(request), timeout_s=JOIN_CALL_S
+        )
+        return unpack(answer, TunnelEnd)
+
+    try:
+        return await ask(call)
+    except PreconditionError as error:
+        if error.code is not ErrorCode.TUNNEL_NEEDED:
+            raise
+    await try_tunnel(ports.kernel, tunnel_port, meet)
+    return await ask(msgspec.structs.replace(call, has_tried_tunnel=True))
 
 
 def _accept_any_server(_peer: Peer, _address: str, _node_id: str) -> None:

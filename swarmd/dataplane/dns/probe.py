@@ -10,7 +10,7 @@ import socket
 
 from swarmd.dataplane.dns.packets import ARE_YOU_THERE
 from swarmd.linux.networking.overlay_sockets import overlay_socket
-from swarmd.model.networking.devices import RESOLVER_PORT
+from swarmd.model.networking.devices import RESOLVER_PORT, TO_OVERLAY
 from swarmd.ports import Seconds
 
 #: A datagram may be lost, and a busy daemon answers late.
@@ -18,13 +18,13 @@ _TRIES = 3
 _PAUSE_S: Seconds = 1.0
 
 
-async def is_answered(address: str, *, port: int = RESOLVER_PORT) -> bool:
+async def is_answered(address: str, *, port: int = RESOLVER_PORT, mark: int = TO_OVERLAY) -> bool:
     """Whether the resolver at `address` answers one of three queries, sent a second apart."""
     loop = asyncio.get_running_loop()
     answered = asyncio.Event()
     try:
         with contextlib.ExitStack() as on_failure:
-            sock = on_failure.enter_context(overlay_socket(address, socket.SOCK_DGRAM))
+            sock = on_failure.enter_context(overlay_socket(address, socket.SOCK_DGRAM, mark=mark))
             sock.connect((address, port))
             transport, _ = await loop.create_datagram_endpoint(
                 lambda: _ResponseWaiter(answered), sock=sock

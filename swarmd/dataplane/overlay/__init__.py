@@ -16,8 +16,12 @@ veths             reattaches containers whose bridge was deleted (pure)
 plan              the changes from the observed to the desired state (pure)
 attach            network settings for a task's container (pure)
 standalone        describes the containers that belong to no service (pure)
-tunnel            the WireGuard link for encrypted networks
+wireguard         creates WireGuard links
+tunnel            the WireGuard link for encrypted networks, and for pairs of nodes that encrypt
 tunnel_peers      changes to that link's peers, which may be behind NAT (pure)
+pairs             the routes and rules that lead such a pair's frames through that link (pure)
+pair_router       writes those
+pair_switch       proves a pair's tunnel before a running swarm uses it
 routing           rules and routes between the segments of an overlay
 apply             observes the node, applies a plan, and removes all overlays when the node leaves
 loop              reconciles the node's networks with the newest data plane

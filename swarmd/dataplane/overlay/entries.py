@@ -99,6 +99,11 @@ def _needs_tunnel(before: DataPlane, after: DataPlane) -> bool:
         and any(node.tunnel_key == own_node.tunnel_key for node in others)
     ):
         return True
+    is_paired = own_node and any(
+        after.encryption.covers(own_node.data_path, node.data_path) for node in others
+    )
+    if is_paired:
+        return True
     encrypted = (network for network in after.networks if network.is_encrypted)
     return any(
         endpoint.node_id != after.node_id for network in encrypted for endpoint in network.endpoints

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator, Sequence
 import msgspec
 
 from swarmd.dataplane.overlay.subnet_conflicts import link_networks
-from swarmd.model.networking.devices import BRIDGE_PREFIX, CONTAINER_BRIDGE, TUNNEL
+from swarmd.model.networking.devices import BRIDGE_PREFIX, CONTAINER_BRIDGE, PEER_TABLE, TUNNEL
 from swarmd.model.node import MOST_OTHER_ADDRESSES
 from swarmd.ports import Link, Route
 
@@ -59,7 +59,8 @@ def host_addresses(host: Host) -> tuple[str, ...]:
 def routed(host: Host) -> Iterator[ipaddress.IPv4Network]:
     """Yield the destinations of the host's routes, except the default, and its name servers."""
     for route in host.routes:
-        if route.destination != "default" and not route.device.startswith(BRIDGE_PREFIX):
+        is_ours = route.device.startswith(BRIDGE_PREFIX) or route.table == PEER_TABLE
+        if route.destination != "default" and not is_ours:
             network = ipaddress.IPv4Network(route.destination)
             # VPNs write their default route as two halves.
             if network.prefixlen > 1:

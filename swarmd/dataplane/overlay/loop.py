@@ -25,16 +25,18 @@ from swarmd.dataplane.overlay.apply import Outcome, carry_out, look_at_host, obs
 from swarmd.dataplane.overlay.attach import task_endpoint, task_networks
 from swarmd.dataplane.overlay.entries import moved, plan_entries
 from swarmd.dataplane.overlay.host_ranges import Host, hidden, host_addresses, host_subnets
+from swarmd.dataplane.overlay.pair_router import PairRouter
 from swarmd.dataplane.overlay.plan import Work, mended, plan
 from swarmd.dataplane.overlay.quirks import Quirks, quirks_of
 from swarmd.dataplane.overlay.routing import write_rules
 from swarmd.dataplane.overlay.tunnel import Tunnel
-from swarmd.errors import EngineError
+from swarmd.errors import EngineError, PreconditionError
 from swarmd.lib.bell import Bell, Broadcast
 from swarmd.lib.repairs import Pace, Repairs
 from swarmd.model.ids import NetworkID, TaskID
 from swarmd.model.networking.dataplane import DataPlane, LocalTask, PlaneNetwork
-from swarmd.model.networking.devices import NETWORK_LABEL
+from swarmd.model.networking.devices import NETWORK_LABEL, TUNNEL_REMEDY
+from swarmd.model.networking.encryption import TunnelEnd
 from swarmd.model.networking.segments import by_segment, without_segment
 from swarmd.ports import Engine, EngineNetwork, Kernel, Seconds
 from swarmd.wire.task_networks import TaskNetworks
@@ -65,6 +67,7 @@ class OverlayLoop:
         *,
         on_made: Callable[[], None],
         on_host: Callable[[], None] = lambda: None,
+        on_applied: Callable[[DataPlane], None] = lambda _: None,
         name_servers: Callable[[], Sequence[str]] = tuple,
         repairs: Repairs | None = None,
         guarded: Callable[[], Awaitable[Container[int]]] | None = None,
@@ -84,6 +87,9 @@ class OverlayLoop:
         #: `MeshLoop.guarded`.
         self._list_guarded_vnis = guarded
         self.tunnel = Tunnel(kernel, on_host)
+        self.pair_router = PairRouter(kernel, self.tunnel)
+        #: Called after each round that has succeeded, with its plane.
+        self._on_applied = on_applied
         #: the ranges that the host uses, as of the last check
         self.host_subnets: tuple[str, ...] = ()
         self.host_addresses: tuple[str, ...] = ()
@@ -125,6 +131,26 @@ class OverlayLoop:
     def _request_round(self) -> None:
         self._is_round_due = True
         self._wakeup.ring()
+
+    def switch_to_tunnel(self, data_paths: Sequence[str]) -> None:
+        """Send all frames for these nodes through the tunnel from now on."""
+        self.pair_router.note_proven(data_paths)
+        self._request_round()
+
+    async def meet(self, guest: TunnelEnd) -> TunnelEnd:
+        """Let a joining host shake hands, and return this node's end.  Raises PreconditionError."""
+        self.tunnel.invite(guest)
+        for _ in ("the round that may have begun", "the next"):
+            self._request_round()
+            await self._round_ended.wait()
+        assert self._plane is not None
+        own = self._plane.node(self._plane.node_id)
+        if own is None or not self.tunnel.is_up:
+            problem = self.tunnel.problem or f"it has no tunnel: {TUNNEL_REMEDY}"
+            raise PreconditionError(
+                f"the manager cannot encrypt its traffic with this host: {problem}"
+            )
+        return TunnelEnd(key=self.tunnel.public_key, address=own.data_path, port=self.tunnel.port)
 
     def follow_tasks(self, tasks: Sequence[LocalTask]) -> None:
         """Set all running tasks of this node that have addresses in cluster networks.
@@ -235,6 +261,8 @@ class OverlayLoop:
         """Write only the entries of changed endpoints.  Return False if a full round is needed."""
         if not self._applied_plane or self._refused:
             return False
+        if self.pair_router.pairs.partners and plane.nodes is not self._applied_plane.nodes:
+            return False  # the rules name each node
         # `moved` compares the planes.  It returns None if new entries alone cannot make up the
         # difference.
         entry_changes = moved(self._applied_plane, plane)
@@ -287,7 +315,9 @@ class OverlayLoop:
         plane = self._plane
         assert plane is not None
         try:
-            lines = plan_entries(plane, await observe_kernel(self._kernel), self._ready_networks)
+            observed = await observe_kernel(self._kernel)
+            await self.pair_router.follow(plane, observed.links)
+            lines = plan_entries(plane, observed, self._ready_networks)
             await self._kernel.entries(lines.neighbours, lines.forwarding)
         except OSError as error:
             log.debug(_ENTRIES_FAILED, extra={"reason": str(error)})
@@ -303,7 +333,7 @@ class OverlayLoop:
             plane = self._plane or plane
             known_pids = {task.pid for task in self._tasks}
             observed = await observe_kernel(self._kernel, networks)
-            if await self.tunnel.follow(plane, observed.links):
+            if await self.pair_router.follow(plane, observed.links):
                 observed = await observe(self._engine, self._kernel)
             observed = msgspec.structs.replace(observed, tunnel_problem=self.tunnel.problem)
             await write_rules(self._kernel, plane, observed)
@@ -330,6 +360,7 @@ class OverlayLoop:
             self._repairs.ended(
                 _COMPONENT, "; ".join(_describe_missing(plane.networks, outcome.refused))
             )
+            self._on_applied(plane)
             self._applied_plane = plane
             self._refused = outcome.refused
             self._ready_networks = outcome.standing
@@ -384,4 +415,5 @@ def _describe_missing(
 
 def _overlay_inputs(plane: DataPlane) -> tuple[object, ...]:
     """Return the parts of a plane that overlays depend on, which exclude whether tasks serve."""
-    return plane.node_id, plane.nodes, plane.networks, plane.vxlan_port
+    settings = plane.vxlan_port, plane.encryption, plane.enforced_encryption
+    return plane.node_id, plane.nodes, plane.networks, settings

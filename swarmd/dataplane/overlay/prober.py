@@ -95,7 +95,10 @@ class Prober:
     def _advise(self, node: PlaneNode) -> str:
         if not self._is_encrypted and node.id not in self._plane.direct_paths():
             return _OTHER_FAMILY
-        if self._is_encrypted:
+        own = self._plane.node(self._plane.node_id) or node
+        if self._is_encrypted or self._plane.enforced_encryption.covers(
+            own.data_path, node.data_path
+        ):
             port = node.tunnel_port
             advice = _BOTH_BEHIND_NAT
         else:

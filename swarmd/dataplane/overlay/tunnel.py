@@ -1,11 +1,12 @@
-"""Manages the node's WireGuard interface, which carries the encrypted networks and nothing else.
+"""Manages the node's WireGuard interface, which carries VXLAN and nothing else.
 
 VXLAN packets of an encrypted network travel between tunnel addresses, so they need this interface.
-Rules drop those packets on every other interface, in both directions, regardless of routes.
+Rules drop those packets on every other interface, in both directions, regardless of routes.  The
+other networks' packets take it to the nodes that `pairs` names.
 
 The key is generated on the node and stays in the kernel (or in `wireguard-go`); other nodes get
-only the public key.  The link exists as long as the node takes part in an encrypted network, even
-while swarmd is stopped.
+only the public key.  The link exists as long as the node takes part in an encrypted network or has
+such a peer, even while swarmd is stopped.
 
 The networks and peers come from the *plane* (`DataPlane`), the network configuration that the
 leader sends to this node.
@@ -16,15 +17,21 @@ import contextlib
 import logging
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
+from swarmd.dataplane.overlay import wireguard
 from swarmd.dataplane.overlay.observed import way_mtu
-from swarmd.dataplane.overlay.tunnel_peers import Peers
+from swarmd.dataplane.overlay.tunnel_peers import Peer, Peers
 from swarmd.defaults import TUNNEL_PORT
-from swarmd.linux.background import STOPS_LAST, apart
 from swarmd.linux.firewall.ruleset import Chain, Table, hook, removal
 from swarmd.linux.firewall.table_writer import TableWriter
 from swarmd.model.networking.dataplane import DataPlane, PlaneNetwork, PlaneNode
-from swarmd.model.networking.devices import TUNNEL, TUNNEL_PREFIX, tunnel_address
-from swarmd.ports import Kernel, Link
+from swarmd.model.networking.devices import (
+    TUNNEL,
+    TUNNEL_IPV4_ADDRESS,
+    TUNNEL_PREFIX,
+    tunnel_address,
+)
+from swarmd.model.networking.encryption import TunnelEnd
+from swarmd.ports import Kernel, Link, Seconds
 
 log = logging.getLogger(__name__)
 
@@ -34,20 +41,19 @@ OVERHEAD_BYTES = 80
 #: they are too large for the hosts' own network.
 _MIN_MTU = 1350
 _TABLE = "ip6 swarmd_tunnel"
-#: Earlier versions kept the same rules in this table, where every IPv4 packet passed them too.
-_OLD_TABLE = "inet swarmd_tunnel"
 _USER_SPACE_WARNING = (
-    "encrypted networks go through wireguard-go here, which is much slower than a kernel that has "
+    "encrypted traffic goes through wireguard-go here, which is much slower than a kernel that has "
     "WireGuard"
 )
-#: These rules are for a host whose firewall drops IPv6. ufw with `IPV6=no` does so in both
-#: directions.
+#: These rules are for a host whose firewall has only the tunnel's own port open, or drops IPv6.  ufw
+#: with `IPV6=no` does so in both directions.
 _ACCEPT_RULES = (
     ("INPUT", "-i", TUNNEL, "-p", "udp", "-j", "ACCEPT"),
     ("OUTPUT", "-o", TUNNEL, "-p", "udp", "-j", "ACCEPT"),
 )
-#: wireguard-go detaches once its link can be set up.  With logging on, it would keep our pipe open.
-_WIREGUARD_GO = ("env", "-u", "LOG_LEVEL", "wireguard-go", TUNNEL)
+_FIREWALLS = ("iptables", "ip6tables")
+#: How long a joining host may shake hands.
+_GUEST_S: Seconds = 15.0
 
 
 class Tunnel:
@@ -67,7 +73,10 @@ class Tunnel:
         self._peers = Peers()
         #: Whether the link or any of its rules may exist, or None before the first check.
         self._may_be_up: bool | None = None
-        self._may_have_old_table = True
+        #: Whether the link worked at the end of the last round.
+        self.is_up = False
+        #: The joining hosts that may shake hands, each until the loop's time.
+        self._guests: dict[TunnelEnd, Seconds] = {}
         #: A warning for the users of this node, if any.
         self.warning = ""
         #: Why a node that can encrypt fails to do so now, or empty if encryption works.
@@ -77,14 +86,14 @@ class Tunnel:
         """Find out whether this machine can encrypt, and with which key."""
         try:
             self._may_be_up = await self._has_link()
-            if not (self._may_be_up or await self._can_create_link()):
-                return
             key = ""
             if self._may_be_up:
                 key = (await self._kernel.output("wg", "show", TUNNEL, "private-key")).strip()
+            else:
+                await wireguard.check_support(self._kernel)
             await self._use_key(key)
         except OSError as error:
-            log.info("this node cannot use encrypted networks", extra={"reason": str(error)})
+            log.info("this node cannot encrypt", extra={"reason": str(error)})
         finally:
             self.has_begun.set()
 
@@ -94,8 +103,8 @@ class Tunnel:
     async def _use_key(self, key: str = "") -> None:
         """Use this private key, or a new one if there is none."""
         if key in ("", "(none)"):
-            key = (await self._kernel.output("wg", "genkey")).strip()
-        self.public_key = (await self._kernel.feed(key, "wg", "pubkey")).strip()
+            key = await wireguard.generate_key(self._kernel)
+        self.public_key = await wireguard.derive_public_key(self._kernel, key)
         self._private_key = key
 
     async def _replace_shared_key(self, plane: DataPlane) -> None:
@@ -114,114 +123,108 @@ class Tunnel:
                 await self._use_key()
                 self._on_key()
 
-    async def _can_create_link(self) -> bool:
-        """Test whether WireGuard works by creating a link, since a module may exist yet not load."""
-        if await self._kernel.run("test", "-d", "/proc/sys/net/ipv6") != 0:
-            log.info(
-                "this node cannot use encrypted networks",
-                extra={"reason": "IPv6 is switched off at boot"},
-            )
-            return False
-        probe = f"{TUNNEL}probe"
-        await self._kernel.run("ip", "link", "add", probe, "type", "wireguard")
-        # The deletion is the real test.  The creation also fails if a killed daemon has left the
-        # link behind.
-        if await self._kernel.run("ip", "link", "del", probe) == 0:
-            return True
-        return await self._kernel.run("wireguard-go", "--version") == 0
+    def invite(self, guest: TunnelEnd) -> None:
+        """Let a joining host shake hands, from the next round on.  None of its packets gets in."""
+        self._guests[guest] = asyncio.get_running_loop().time() + _GUEST_S
 
-    async def follow(self, plane: DataPlane, links: Mapping[str, Link]) -> bool:
+    async def follow(
+        self, plane: DataPlane, links: Mapping[str, Link], partners: Sequence[PlaneNode] = ()
+    ) -> bool:
         """Create, update or remove the link for `plane`.  Return True if `links` may be stale now.
 
-        A failure is stored in `problem`, so that it does not delay unencrypted networks.
+        `partners` are the nodes with which the frames of all networks take the link.  A failure is
+        stored in `problem`, so that it does not delay what needs no tunnel.
         """
         try:
-            has_changed = await self._follow(plane, links)
+            has_changed = await self._follow(plane, links, partners)
         except OSError as error:
-            problem = _describe_problem(str(error), self.port)
+            reason = wireguard.describe_failure(error, self.port)
+            problem = f"encryption does not work on this node: {reason}"
             if problem != self.problem:
                 log.warning("could not create the WireGuard tunnel", extra={"reason": problem})
             self.problem = problem
+            self.is_up = False
             return True
         self.problem = ""
         return has_changed
 
-    async def _follow(self, plane: DataPlane, links: Mapping[str, Link]) -> bool:
+    async def _follow(
+        self, plane: DataPlane, links: Mapping[str, Link], partners: Sequence[PlaneNode]
+    ) -> bool:
         await self._replace_shared_key(plane)
-        if not encrypted_networks(plane):
+        now = asyncio.get_running_loop().time()
+        self._guests = {guest: until for guest, until in self._guests.items() if until > now}
+        has_networks = bool(encrypted_networks(plane))
+        if not (has_networks or partners or self._guests):
             return await self.remove()
         if not self.public_key:
             return False
         is_new = TUNNEL not in links
+        if is_new and not has_networks:  # the scheduler has seen to it for those
+            _check_port_is_free(plane, self.port)
         self._may_be_up = True
         self.warning = "" if is_new or links[TUNNEL].kind != "tun" else _USER_SPACE_WARNING
         # The rules come first, so that no packet is ever sent without them.
         writer = TableWriter(self._kernel)
         writer.forget()
         await writer.write([rules(encrypted_vnis(plane, links), plane.vxlan_port)])
+        await self._open_firewalls()
         if is_new:
-            await self._create_link()
-        await self._configure(plane, is_new=is_new)
+            await wireguard.create_link(self._kernel, TUNNEL)
+        await self._configure(_list_peers(plane, partners, self._guests), is_new=is_new)
         if is_new or self.problem or not _is_link_configured(links[TUNNEL], plane, links):
             await self._kernel.sysctl(f"net/ipv6/conf/{TUNNEL}/disable_ipv6", "0")
+            # The route back to a partner's data path leads through the host's card.
+            await self._kernel.sysctl(f"net/ipv4/conf/{TUNNEL}/rp_filter", "2")
             await self._kernel.ip(link_lines(plane, links))
-        # Without ip6tables, no such rules block the traffic.
-        with contextlib.suppress(FileNotFoundError):
-            for rule in _ACCEPT_RULES:
-                is_missing = await self._kernel.run("ip6tables", "-w", "-C", *rule) != 0
-                if is_missing:
-                    await self._kernel.run("ip6tables", "-w", "-I", *rule)
-        if self._may_have_old_table:
-            await self._kernel.nft(removal(_OLD_TABLE))
-            self._may_have_old_table = False
+        self.is_up = True
         return is_new
 
-    async def _configure(self, plane: DataPlane, *, is_new: bool) -> None:
+    async def _open_firewalls(self) -> None:
+        for program in _FIREWALLS:
+            # Without the program, no such rules block the traffic.
+            with contextlib.suppress(FileNotFoundError):
+                for rule in _ACCEPT_RULES:
+                    if await self._kernel.run(program, "-w", "-C", *rule) != 0:
+                        await self._kernel.run(program, "-w", "-I", *rule)
+
+    async def _configure(self, peers: Iterable[Peer], *, is_new: bool) -> None:
         """Write only the settings that differ, because packets in flight are lost during a write."""
         dump = "" if is_new else await self._kernel.output("wg", "show", TUNNEL, "dump")
-        interface, *peers = dump.splitlines() or [""]
+        interface, *listed = dump.splitlines() or [""]
         # The dump's first line begins with the private key, the public key and the port.
         if interface.split("\t")[:3] != [self._private_key, self.public_key, str(self.port)]:
-            text = f"[Interface]\nPrivateKey = {self._private_key}\nListenPort = {self.port}\n"
-            await self._kernel.feed(text, "wg", "addconf", TUNNEL, "/dev/stdin")
-        changes = self._peers.changes(peers, _list_peers(plane), asyncio.get_running_loop().time())
-        if changes:
+            await wireguard.listen(self._kernel, TUNNEL, self._private_key, self.port)
+        if changes := self._peers.changes(listed, peers, asyncio.get_running_loop().time()):
             await self._kernel.output("wg", "set", TUNNEL, *changes)
-
-    async def _create_link(self) -> None:
-        """Create the link in the kernel, or with wireguard-go if the kernel has no WireGuard."""
-        if await self._kernel.run("ip", "link", "add", TUNNEL, "type", "wireguard") == 0:
-            return
-        unit_prefix = await apart(
-            self._kernel, "Encrypted networks of the swarm", STOPS_LAST, "wireguard"
-        )
-        await self._kernel.output(*unit_prefix, *_WIREGUARD_GO)
 
     async def remove(self) -> bool:
         """Remove the link, its route and its rules.  Return False if there was none.  Raises OSError."""
         if self._may_be_up is None:  # A locked manager leaves without `begin` having run.
             self._may_be_up = await self._has_link()
+        self.is_up = False
         if not self._may_be_up:
             return False
-        # If wireguard-go provides the link, its process ends when the link is deleted.
         await self._kernel.run("ip", "link", "del", TUNNEL)
         await self._kernel.run("ip", "-6", "route", "del", "unreachable", TUNNEL_PREFIX)
-        with contextlib.suppress(FileNotFoundError):
-            for rule in _ACCEPT_RULES:
-                await self._kernel.run("ip6tables", "-w", "-D", *rule)
-        await self._kernel.nft(removal(_TABLE) + removal(_OLD_TABLE))
+        for program in _FIREWALLS:
+            with contextlib.suppress(FileNotFoundError):
+                for rule in _ACCEPT_RULES:
+                    await self._kernel.run(program, "-w", "-D", *rule)
+        await self._kernel.nft(removal(_TABLE))
         self._may_be_up = False
         self.warning = ""
         return True
 
 
-def _describe_problem(reason: str, port: int) -> str:
-    if "Address already in use" in reason:
-        return (
-            f"encrypted networks do not work on this node: another program has {port}/udp; stop "
-            "it, or start `swarmd daemon` with another --encrypted-port"
-        )
-    return f"encrypted networks do not work on this node: {reason}"
+def _check_port_is_free(plane: DataPlane, port: int) -> None:
+    """Raise OSError if a service publishes the port, which it keeps even while it has no task."""
+    for service in plane.services:
+        if any((each.protocol, each.published_port) == ("udp", port) for each in service.ports):
+            raise OSError(
+                f"{service.name} publishes {port}/udp; publish another port, or start `swarmd daemon` "
+                "with another --encrypted-port"
+            )
 
 
 def encrypted_networks(plane: DataPlane) -> Sequence[PlaneNetwork]:
@@ -246,7 +249,7 @@ def link_mtu(plane: DataPlane, links: Mapping[str, Link]) -> int:
 
 def _is_link_configured(link: Link, plane: DataPlane, links: Mapping[str, Link]) -> bool:
     is_set = link.is_up and link.mtu == link_mtu(plane, links)
-    return is_set and tunnel_address(plane.node_id) in link.addresses
+    return is_set and {tunnel_address(plane.node_id), TUNNEL_IPV4_ADDRESS} <= set(link.addresses)
 
 
 def link_lines(plane: DataPlane, links: Mapping[str, Link]) -> Sequence[str]:
@@ -254,18 +257,25 @@ def link_lines(plane: DataPlane, links: Mapping[str, Link]) -> Sequence[str]:
     return [
         f"link set {TUNNEL} mtu {link_mtu(plane, links)} up",
         f"addr replace {tunnel_address(plane.node_id)}/128 dev {TUNNEL}",
+        f"addr replace {TUNNEL_IPV4_ADDRESS}/32 dev {TUNNEL} scope link",
         f"route replace {TUNNEL_PREFIX} dev {TUNNEL}",
         f"route replace unreachable {TUNNEL_PREFIX} metric 9999",
     ]
 
 
-def _list_peers(plane: DataPlane) -> Iterator[PlaneNode]:
+def _list_peers(
+    plane: DataPlane, partners: Iterable[PlaneNode], guests: Iterable[TunnelEnd]
+) -> Iterator[Peer]:
+    partner_ids = {node.id for node in partners}
     member_ids = {
         endpoint.node_id for network in encrypted_networks(plane) for endpoint in network.endpoints
     }
+    node_keys = {node.tunnel_key for node in plane.nodes}
+    yield from (Peer(guest) for guest in guests if guest.key not in node_keys)
     for node in plane.nodes:
-        if node.id in member_ids and node.id != plane.node_id and node.tunnel_key:
-            yield node
+        is_partner = node.id in partner_ids
+        if (is_partner or node.id in member_ids) and node.id != plane.node_id and node.tunnel_key:
+            yield Peer(node.tunnel_end, tunnel_address(node.id), is_partner)
 
 
 def rules(vnis: Iterable[int], port: int) -> Table:
@@ -276,21 +286,23 @@ def rules(vnis: Iterable[int], port: int) -> Table:
     the host is reachable through the link, since the host's firewall may not know it.  The rules
     match the VNI, which follows 8 bytes of UDP header and 4 of VXLAN flags.
 
-    IPv4 needs no rules.  The link carries only IPv6, and a VXLAN device with an IPv6 address neither
-    sends nor receives over IPv4.
+    A VXLAN device with an IPv6 address neither sends nor receives over IPv4.  `pairs` has the rules
+    for the IPv4 packets in the link.
 
     The first fragment of a packet may end before the VNI, and IPv6 reassembles only after the input
     hook.  Any `ct` expression makes the kernel reassemble first, even in a chain that nothing calls.
     """
     numbers = ", ".join(map(str, sorted(vnis)))
     frames = f"udp dport {port} @th,96,24 {{ {numbers} }}"
+    arriving = [f'{frames} iifname != "{TUNNEL}" drop'] if numbers else []
+    leaving = [f'{frames} oifname != "{TUNNEL}" drop'] if numbers else []
     rules_by_hook = {
         "input": (
-            f'{frames} iifname != "{TUNNEL}" drop',
+            *arriving,
             f"udp dport {port} accept",
             f'iifname "{TUNNEL}" meta l4proto != ipv6-icmp drop',
         ),
-        "output": (f'{frames} oifname != "{TUNNEL}" drop',),
+        "output": tuple(leaving),
         "forward": (f'iifname "{TUNNEL}" drop', f'oifname "{TUNNEL}" drop'),
     }
     chains = (

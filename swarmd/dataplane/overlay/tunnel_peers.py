@@ -5,18 +5,41 @@ WireGuard learns the node's real endpoint from those keepalives.  So a learned e
 while packets arrive.  Unchanged peers are never written, because that can lose packets.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
+from typing import NamedTuple
 
 import msgspec
 
-from swarmd.model.networking.dataplane import PlaneNode
-from swarmd.model.networking.devices import tunnel_address
+from swarmd.model.networking.encryption import TunnelEnd
 from swarmd.ports import Seconds
 
 #: Routers forget an idle UDP flow after as little as 30 seconds.
 KEEPALIVE_S = 25
 #: A live peer sends at least a handshake in this time.
 STALE_S: Seconds = 180.0
+
+
+class Peer(NamedTuple):
+    """A peer that the link is to have."""
+
+    end: TunnelEnd
+    #: its address in the tunnel; empty for a joining host, which may only shake hands
+    tunnel_address: str = ""
+    #: whether packets from and to its data path take the link too
+    is_partner: bool = False
+
+
+class _Row(NamedTuple):
+    """A peer's line of `wg show … dump`."""
+
+    key: str = ""
+    preshared_key: str = ""
+    endpoint: str = ""
+    allowed_ips: str = "(none)"
+    handshake_at: str = "0"
+    received_bytes: str = "0"
+    sent_bytes: str = "0"
+    keepalive: str = ""
 
 
 class _PeerActivity(msgspec.Struct, frozen=True):
@@ -33,46 +56,70 @@ class Peers:
         #: The last activity of each peer, by public key.
         self._activity: dict[str, _PeerActivity] = {}
 
-    def changes(self, listed: Iterable[str], nodes: Iterable[PlaneNode], now: Seconds) -> list[str]:
+    def changes(self, listed: Iterable[str], peers: Iterable[Peer], now: Seconds) -> list[str]:
         """Return the arguments of `wg set`.  `listed` has the peers' lines of `wg show … dump`."""
-        rows = (line.split("\t") for line in listed)
-        rows_by_key = {row[0]: row for row in rows}
-        wanted = {node.tunnel_key: node for node in nodes}
+        rows = {row.key: row for row in (_Row(*line.split("\t")) for line in listed)}
+        wanted = {peer.end.key: peer for peer in peers}
         self._activity = {
             key: activity for key, activity in self._activity.items() if key in wanted
         }
+        silence = {
+            key: self._measure_silence(peer.end, rows.get(key, _Row()), now)
+            for key, peer in wanted.items()
+        }
+        owners = _choose_owners(wanted.values(), rows, silence)
         arguments: list[str] = []
-        for key in rows_by_key:
+        for key in rows:
             if key not in wanted:
                 arguments += "peer", key, "remove"
-        for key, node in wanted.items():
-            # A peer that is not listed yet has empty values in all 8 columns of the dump.
-            row = [*rows_by_key.get(key, ()), *[""] * 8]
-            _, _, endpoint, allowed, _, received, _, keepalive = row[:8]
-            tunnel_subnet = f"{tunnel_address(node.id)}/128"
+        for key, peer in wanted.items():
+            row = rows.get(key, _Row())
+            addresses = [peer.tunnel_address] if peer.tunnel_address else []
+            if owners.get(peer.end.address) == key:
+                addresses.append(peer.end.address)
+            subnets = list(map(_format_subnet, addresses))
             settings: list[str] = []
-            if not self._keeps_endpoint(node, received, now) and endpoint != _format_endpoint(node):
-                settings += "endpoint", _format_endpoint(node)
-            if allowed != tunnel_subnet:
-                settings += "allowed-ips", tunnel_subnet
-            if keepalive != str(KEEPALIVE_S):
+            if silence[key] >= STALE_S and row.endpoint != peer.end.endpoint:
+                settings += "endpoint", peer.end.endpoint
+            if set(row.allowed_ips.split(",")) != set(subnets or ["(none)"]):
+                settings += "allowed-ips", ",".join(subnets)
+            if row.keepalive != str(KEEPALIVE_S):
                 settings += "persistent-keepalive", str(KEEPALIVE_S)
             if settings:
                 arguments += "peer", key, *settings
         return arguments
 
-    def _keeps_endpoint(self, node: PlaneNode, received: str, now: Seconds) -> bool:
-        """Whether packets arrive from the node, and it has not announced another endpoint."""
-        current = _PeerActivity(_format_endpoint(node), received, now)
-        latest = self._activity.setdefault(node.tunnel_key, current)
+    def _measure_silence(self, end: TunnelEnd, row: _Row, now: Seconds) -> Seconds:
+        """Return for how long nothing has arrived.  A peer that has just moved counts as stale."""
+        current = _PeerActivity(end.endpoint, row.received_bytes, now)
+        latest = self._activity.setdefault(end.key, current)
         has_moved = latest.announced != current.announced
-        if has_moved or latest.received_bytes != received:
+        if has_moved or latest.received_bytes != row.received_bytes:
             latest = current
-            self._activity[node.tunnel_key] = current
-        has_received = received not in ("", "0")
-        return has_received and not has_moved and now - latest.since < STALE_S
+            self._activity[end.key] = current
+        return STALE_S if has_moved or row.received_bytes == "0" else now - latest.since
 
 
-def _format_endpoint(node: PlaneNode) -> str:
-    address = f"[{node.data_path}]" if ":" in node.data_path else node.data_path
-    return f"{address}:{node.tunnel_port}"
+def _choose_owners(
+    peers: Iterable[Peer], rows: Mapping[str, _Row], silence: Mapping[str, Seconds]
+) -> dict[str, str]:
+    """Map each partner's data path to the key of the one peer that gets its packets.
+
+    Several may announce it: a host's former node, or one that lies.  The best claim is that of a
+    peer whose packets come from that address, and then that of the living one which has it already.
+    """
+
+    def rank(peer: Peer) -> tuple[bool, bool, bool, int]:
+        end = peer.end
+        row = rows.get(end.key, _Row())
+        is_there = row.endpoint.rpartition(":")[0].strip("[]") == end.address
+        is_alive = silence[end.key] < 2 * KEEPALIVE_S
+        is_owner = _format_subnet(end.address) in row.allowed_ips.split(",")
+        return is_there, is_alive, is_owner, int(row.handshake_at)
+
+    partners = sorted((peer for peer in peers if peer.is_partner), key=rank)
+    return {peer.end.address: peer.end.key for peer in partners}
+
+
+def _format_subnet(address: str) -> str:
+    return f"{address}/128" if ":" in address else f"{address}/32"

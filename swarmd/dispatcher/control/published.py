@@ -9,7 +9,12 @@ import re
 from collections.abc import Collection, Iterator
 
 from swarmd.defaults import VXLAN_PORT
-from swarmd.dispatcher.scheduler.port_claims import find_claimant, list_claims, may_run_on
+from swarmd.dispatcher.scheduler.port_claims import (
+    find_claimant,
+    find_tunnel_port,
+    list_claims,
+    may_run_on,
+)
 from swarmd.model.features import AUTH_CALLBACKS_LEVEL
 from swarmd.model.ids import ServiceID
 from swarmd.model.names import NAMESPACE_LABEL
@@ -29,6 +34,7 @@ from swarmd.model.service import Service
 from swarmd.model.spec import PortConfig, ServiceSpec
 from swarmd.net.addresses import split_address
 from swarmd.ports import Address
+from swarmd.store.encryption import get_encryption, list_paired
 from swarmd.store.entry import level_of
 from swarmd.store.marks import MANAGING
 from swarmd.store.view import PortKey, View
@@ -282,7 +288,9 @@ def own_ports(view: View) -> Collection[tuple[str, int]]:
     # from a service that publishes it, and the other nodes answer for the service.
     common = manager_ports if len(manager_ports) == 1 else set()
     vxlan_port = view.cluster.data_path_port if view.cluster else VXLAN_PORT
-    return {*common, ("udp", GOSSIP_PORT), ("udp", vxlan_port)}
+    paired = list_paired(view, get_encryption(view.cluster))
+    tunnel_ports = {("udp", find_tunnel_port(node)) for node in paired}
+    return {*common, *tunnel_ports, ("udp", GOSSIP_PORT), ("udp", vxlan_port)}
 
 
 def _iter_published_ports(

@@ -295,13 +295,13 @@ def plane_node(node: Node) -> PlaneNode | None:
     description = node.description or NodeDescription()
     return PlaneNode(
         id=node.id,
-        data_path=description.data_path_address or address,
+        data_path=node.data_path,
         addresses=(address,),
         tunnel_key=description.tunnel_key,
         tunnel_port=description.tunnel_port or TUNNEL_PORT,
         port=description.port,
         other_addresses=description.other_addresses,
-        feature_level=description.feature_level,
+        feature_level=description.feature_level if node.description else 0,
     )
 
 

@@ -55,6 +55,7 @@ from swarmd.model.networking.dataplane_delta import (
 from swarmd.model.node import NodeState
 from swarmd.model.task import Task
 from swarmd.store.apply import Touched
+from swarmd.store.encryption import get_encryption, get_enforced
 from swarmd.store.entry import Kind
 from swarmd.store.view import View
 from swarmd.wire.packed import pack
@@ -129,7 +130,8 @@ class PlaneLog:
         self._snapshots: dict[str, Whole] = {}
         #: the log position at which those cached results were last pruned
         self._pruned_at = 0
-        self._vxlan_port = VXLAN_PORT
+        #: the swarm's settings, as the first message of a whole plane has them
+        self._head = PlaneChange(is_complete=True, has_more=True)
 
     # ---- following the state
 
@@ -199,9 +201,14 @@ class PlaneLog:
             self._kept_bytes -= len(self._changes.popleft().encoded)
 
     def _sync_cluster(self, view: View) -> None:
-        port = view.cluster.data_path_port if view.cluster else VXLAN_PORT
-        if port != self._vxlan_port:
-            self._vxlan_port = port
+        head = msgspec.structs.replace(
+            self._head,
+            vxlan_port=view.cluster.data_path_port if view.cluster else VXLAN_PORT,
+            encryption=get_encryption(view.cluster),
+            enforced_encryption=get_enforced(view.cluster),
+        )
+        if head != self._head:
+            self._head = head
             self.forget()
 
     def forget(self) -> None:
@@ -403,9 +410,7 @@ class PlaneLog:
 
     def head(self, node_id: NodeID) -> PlaneChange:
         """Return the first message of a whole plane."""
-        return PlaneChange(
-            is_complete=True, has_more=True, node_id=node_id, vxlan_port=self._vxlan_port
-        )
+        return msgspec.structs.replace(self._head, node_id=node_id)
 
     def renew(self) -> None:
         """Drop the cached networks, so that the next whole plane is built from the current state."""

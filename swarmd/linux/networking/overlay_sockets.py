@@ -10,11 +10,13 @@ import socket
 from swarmd.model.networking.devices import TO_OVERLAY
 
 
-def overlay_socket(address: str, kind: socket.SocketKind, protocol: int = 0) -> socket.socket:
+def overlay_socket(
+    address: str, kind: socket.SocketKind, protocol: int = 0, *, mark: int = TO_OVERLAY
+) -> socket.socket:
     """Open an unconnected, non-blocking socket of the family of `address`.  Raises OSError."""
     family = socket.AF_INET6 if ":" in address else socket.AF_INET
     created = socket.socket(family, kind | socket.SOCK_NONBLOCK, protocol)
     # A process that may not set a mark cannot have created overlays either.
     with contextlib.suppress(PermissionError):
-        created.setsockopt(socket.SOL_SOCKET, socket.SO_MARK, TO_OVERLAY)
+        created.setsockopt(socket.SOL_SOCKET, socket.SO_MARK, mark)
     return created

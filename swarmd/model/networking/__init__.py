@@ -13,6 +13,7 @@ Modules:
     dataplane        what a node must know of networks
     dataplane_delta  the data plane split into parts for sending
     dataplane_diff   differences between two data planes
+    encryption       which pairs of nodes encrypt their traffic
     segments         overlays with a bridge for each subnet
     devices          names of swarmd's interfaces and bridges
     standalone       standalone containers in cluster networks

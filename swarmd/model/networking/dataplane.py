@@ -16,9 +16,11 @@ from typing import Any, TypeVar
 from swarmd.defaults import TUNNEL_PORT, VXLAN_PORT
 from swarmd.lib.memo import Memo
 from swarmd.model.base import Record
+from swarmd.model.features import LEVEL_0_7
 from swarmd.model.ids import NetworkID, NodeID, ServiceID, TaskID
 from swarmd.model.network import Segment, with_ipv6
 from swarmd.model.networking.devices import tunnel_address
+from swarmd.model.networking.encryption import Encryption, TunnelEnd
 
 #: The task id of a node's own endpoint.
 NO_TASK = TaskID("")
@@ -46,15 +48,31 @@ class PlaneNode(Record, frozen=True, kw_only=True, gc=False):
     data_path: str
     #: the addresses at which the managers see the node
     addresses: tuple[str, ...] = ()
-    #: its public WireGuard key; empty if it takes part in no encrypted network
+    #: its public WireGuard key; empty if it cannot encrypt
     tunnel_key: str = ""
     tunnel_port: int = TUNNEL_PORT
     #: its TCP port for calls from other nodes; 0 if its swarmd is too old to report it
     port: int = 0
     #: more addresses of its host, from which its own connections may come
     other_addresses: tuple[str, ...] = ()
-    #: the feature level of its swarmd; 0 if the leader is older than `LEVEL_0_7`
+    #: the feature level of its swarmd; 0 if it has not reported yet, or the leader is older than
+    #: `LEVEL_0_7`
     feature_level: int = 0
+
+    @property
+    def is_plain_only(self) -> bool:
+        """Whether its swarmd is known to use the tunnel only for encrypted networks."""
+        return 0 < self.feature_level < LEVEL_0_7
+
+    @property
+    def can_tunnel(self) -> bool:
+        """Whether the frames of all networks can reach it through the tunnel."""
+        return bool(self.tunnel_key) and not self.is_plain_only
+
+    @property
+    def tunnel_end(self) -> TunnelEnd:
+        """Its WireGuard link, as it has announced it."""
+        return TunnelEnd(key=self.tunnel_key, address=self.data_path, port=self.tunnel_port)
 
 
 class Endpoint(Record, frozen=True, kw_only=True, gc=False):
@@ -256,6 +274,10 @@ class DataPlane(Record, frozen=True, kw_only=True, weakref=True):
     networks: tuple[PlaneNetwork, ...] = ()
     services: tuple[PlaneService, ...] = ()
     vxlan_port: int = VXLAN_PORT
+    #: the pairs of nodes that are to encrypt
+    encryption: Encryption = Encryption.NONE
+    #: those of them that must, even if their tunnel does not work
+    enforced_encryption: Encryption = Encryption.NONE
 
     @property
     def ingress(self) -> PlaneNetwork | None:

@@ -36,6 +36,7 @@ from swarmd.model.networking.dataplane import (
     ServiceNetwork,
 )
 from swarmd.model.networking.dataplane_diff import Revised
+from swarmd.model.networking.encryption import Encryption
 from swarmd.ports import Timestamp
 
 K = TypeVar("K", bound=tuple[object, ...] | str)
@@ -104,9 +105,12 @@ class PlaneChange(Record, frozen=True, kw_only=True):
     is_complete: bool = False
     #: whether more parts follow before the plane is consistent
     has_more: bool = False
-    #: set in the first message of a complete plane, or of the answer to a `PlaneRequest`
+    #: these four are set in the *head*: the first message of a complete plane, or of the answer to
+    #: a `PlaneRequest`
     node_id: NodeID = NodeID("")
     vxlan_port: int = VXLAN_PORT
+    encryption: Encryption = Encryption.NONE
+    enforced_encryption: Encryption = Encryption.NONE
     #: whether the next digest describes the plane as it was before this message
     is_marked: bool = False
     #: the expected digest of the node's parts; 0 if this message has none
@@ -335,8 +339,7 @@ class PlaneMirror:
 
     def _reset(self, change: PlaneChange) -> None:
         self._digest = _Digest()
-        self._node_id = change.node_id
-        self._vxlan_port = change.vxlan_port
+        self._head = change
         self._nodes: _SortedMap[str, PlaneNode] = _SortedMap()
         self._networks: dict[NetworkID, _Network] = {}
         self._services: dict[ServiceID, _Service] = {}
@@ -363,8 +366,7 @@ class PlaneMirror:
 
     def _resume(self, head: PlaneChange) -> None:
         """Apply the first answer to a `PlaneRequest`, which names each network that stays."""
-        self._node_id = head.node_id
-        self._vxlan_port = head.vxlan_port
+        self._head = head
         remaining_ids = {part.id for part in head.parts if isinstance(part, NetworkPart)}
         for network_id in sorted(self._networks.keys() - remaining_ids):
             self._apply_part(NetworkPart(id=network_id))
@@ -453,9 +455,11 @@ class PlaneMirror:
             self._assembled_services.set(service_id, service.assemble() if service else None)
         self._changed_service_ids = set()
         return DataPlane(
-            node_id=self._node_id,
+            node_id=self._head.node_id,
             nodes=self._nodes.to_tuple(),
             networks=tuple(network.assemble() for network in networks),
             services=self._assembled_services.to_tuple(),
-            vxlan_port=self._vxlan_port,
+            vxlan_port=self._head.vxlan_port,
+            encryption=self._head.encryption,
+            enforced_encryption=self._head.enforced_encryption,
         )

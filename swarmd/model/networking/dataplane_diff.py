@@ -178,7 +178,12 @@ def _nodes_with_tasks(network: PlaneNetwork) -> set[NodeID]:
 
 def _has_same_settings(old: DataPlane, new: DataPlane) -> bool:
     is_same = (old.node_id, old.vxlan_port) == (new.node_id, new.vxlan_port)
-    return is_same and has_same_networks(old, new)
+    return is_same and _has_same_encryption(old, new) and has_same_networks(old, new)
+
+
+def _has_same_encryption(old: DataPlane, new: DataPlane) -> bool:
+    """Whether the same pairs of nodes are to encrypt, and the same must."""
+    return (old.encryption, old.enforced_encryption) == (new.encryption, new.enforced_encryption)
 
 
 def _diff_endpoints(old: DataPlane, new: DataPlane) -> list[Difference[Endpoint]]:

@@ -24,6 +24,11 @@ CONTAINER_BRIDGE = re.compile(rf"{BRIDGE_PREFIX}.*|docker0|docker_gwbridge|br-[0
 TUNNEL = "swg0"
 #: The prefix of the nodes' addresses on that interface.
 TUNNEL_PREFIX = "fd73:7761:726d::/48"
+#: Every node's IPv4 address on that interface.  It never leaves the host.
+TUNNEL_IPV4_ADDRESS = "169.254.186.2"
+#: A WireGuard public key, which is 32 bytes in base64.  `wg` accepts no other spelling of the last
+#: bits, and rejects all peers if it cannot read one key.
+WIREGUARD_KEY = re.compile(r"[A-Za-z0-9+/]{42}[AEIMQUYcgkosw048]=")
 #: What an operator does on a node that cannot encrypt.
 TUNNEL_REMEDY = "install wireguard-tools there, and wireguard-go if its kernel has no WireGuard, then restart swarmd"
 #: The resolver's port on a node's addresses in cluster networks.  Containers' queries to port 53
@@ -39,6 +44,13 @@ ROUTED_MARK = 0x5C00_0000
 ACCEPT_ROUTED = f"-i {BRIDGE_PREFIX}+ -o {BRIDGE_PREFIX}+ -m mark --mark {ROUTED_MARK:#x} -j ACCEPT"
 #: The mark of packets that are routed into an overlay, instead of following the host's own routes.
 TO_OVERLAY = 0x5A00_0000
+#: Like `TO_OVERLAY`, but the frames that carry such a packet take the tunnel, even to a node whose
+#: other frames do not.
+TO_TUNNEL = TO_OVERLAY | 1
+#: The routing table of the nodes to which all frames take the tunnel.
+PEER_TABLE = 5203
+#: The routing table for frames with the mark `TO_TUNNEL`.
+TUNNEL_TABLE = 5204
 #: UDP port of gossip.
 GOSSIP_PORT = 7946
 

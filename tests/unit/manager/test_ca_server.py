@@ -31,7 +31,7 @@ from swarmd.store.view import View
 from swarmd.wire.packed import pack, unpack
 from tests.unit.daemon.scene import INIT, Scene
 
-NOBODY = Peer()
+NOBODY = Peer(host="10.77.0.99")
 
 
 class Desk:
@@ -260,8 +260,9 @@ def test_a_follower_passes_a_join_on_and_renews_nothing(scene: Scene) -> None:
 
         store = ca.authority._store
         follower = Authority(store, ca.crypto, ca.authority._signer, to_leader, lambda: False)
-        assert await follower.join(NOBODY, b"call") == b"its answer"
-        assert asked == [("ca.join", b"call")]
+        call = pack(JoinCall(token="token", request="request"))
+        assert await follower.join(NOBODY, call) == b"its answer"
+        assert asked == [("ca.join", call)]
         with pytest.raises(UnavailableError):
             await follower.renew(Peer(node_id="n"), b"")
 

@@ -4,6 +4,7 @@ import asyncio
 
 import pytest
 
+from swarmd.dataplane.overlay import wireguard
 from swarmd.dataplane.overlay.tunnel import Tunnel
 from swarmd.node.node import Node
 from tests.unit.daemon.scene import INIT, Scene
@@ -16,9 +17,8 @@ def test_a_node_opens_no_session_before_it_knows_its_wireguard_key(
     told = []
     facts = Node._facts
 
-    async def slowly(_tunnel: Tunnel) -> bool:
+    async def slowly(_kernel: object) -> None:
         await asyncio.sleep(2)
-        return True
 
     async def use_key(tunnel: Tunnel, _key: str) -> None:
         tunnel.public_key = "key"
@@ -30,7 +30,7 @@ def test_a_node_opens_no_session_before_it_knows_its_wireguard_key(
     async def story() -> None:
         await (await scene.up()).init(INIT)
 
-    monkeypatch.setattr(Tunnel, "_can_create_link", slowly)
+    monkeypatch.setattr(wireguard, "check_support", slowly)
     monkeypatch.setattr(Tunnel, "_use_key", use_key)
     monkeypatch.setattr(Node, "_facts", noting)
     scene.run(story())

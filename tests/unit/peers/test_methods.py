@@ -127,7 +127,7 @@ def test_the_calls_that_give_keys_or_control_are_for_managers() -> None:
 def test_strangers_and_removed_nodes_may_only_join(who: Peer) -> None:
     judge = trust(records())
     permitted = {method for method in methods.RULES if is_permitted(judge, method, who)}
-    assert permitted == {methods.ROOT, methods.JOIN}
+    assert permitted == {methods.ROOT, methods.JOIN, methods.MEET}
 
 
 def test_a_client_of_a_manager_that_is_one_again_is_told_to_ask_another() -> None:

@@ -58,7 +58,9 @@ def make_request(host):
 
 async def ask_to_join(host, token, request):
     call = JoinCall(token=token, request=request)
-    return unpack(await host.manager.manager.authority.join(Peer(), pack(call)), Issued)
+    return unpack(
+        await host.manager.manager.authority.join(Peer(host="10.77.0.99"), pack(call)), Issued
+    )
 
 
 def admit(host, token, request=""):

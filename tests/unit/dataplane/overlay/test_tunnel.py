@@ -6,11 +6,19 @@ import pytest
 from swarmd.dataplane.overlay.observed import Observed
 from swarmd.dataplane.overlay.plan import CANNOT_ENCRYPT, plan
 from swarmd.dataplane.overlay.tunnel import Tunnel, encrypted_vnis, link_mtu, rules
-from swarmd.dataplane.overlay.tunnel_peers import STALE_S, Peers
+from swarmd.dataplane.overlay.tunnel_peers import STALE_S, Peer, Peers
 from swarmd.linux.firewall.ruleset import changes
 from swarmd.model.ids import NetworkID, NodeID
-from swarmd.model.networking.dataplane import DataPlane, Endpoint, PlaneNetwork, PlaneNode
-from swarmd.model.networking.devices import tunnel_address
+from swarmd.model.networking.dataplane import (
+    DataPlane,
+    Endpoint,
+    PlaneNetwork,
+    PlaneNode,
+    PlanePort,
+    PlaneService,
+)
+from swarmd.model.networking.devices import TUNNEL_IPV4_ADDRESS, tunnel_address
+from swarmd.model.networking.encryption import TunnelEnd
 from swarmd.ports import Kernel, Link, Vxlan
 
 ONE, TWO, THREE = (NodeID(f"node{n}") for n in (1, 2, 3))
@@ -106,27 +114,15 @@ async def test_the_rules_stand_before_anything_can_be_sent() -> None:
     await tunnel.begin()
     tools.done.clear()
     assert await tunnel.follow(a_plane("a", "b", "c"), {})
+    tools.done = [line for line in tools.done if "tables -w" not in line]
     assert tools.done.pop(0).startswith("nft -ys list table")
     assert tools.done[0] == changes(None, rules([4100], 4789))
     for side in ("iifname", "oifname"):
         assert f'@th,96,24 {{ 4100 }} {side} != "swg0" drop' in tools.done[0]
     assert tools.done[1].startswith("wg addconf swg0")
     assert tools.done.pop(2) == f"wg set swg0 {ADDED}", "the third node shares no network"
-    assert f"addr replace {tunnel_address(ONE)}/128 dev swg0" in tools.done[3]
-    assert "route replace unreachable fd73:7761:726d::/48" in tools.done[3]
-
-
-async def test_the_table_of_an_earlier_version_goes_once_and_after_the_new_one_stands() -> None:
-    tools = Tools("wg", "kernel")
-    tunnel = Tunnel(tools)
-    await tunnel.begin()
-    for _ in range(2):
-        await tunnel.follow(a_plane("a", "b", "c"), {})
-    tables = [
-        line.splitlines()[0] for line in tools.done if line.endswith("\n") and "table" in line
-    ]
-    assert tables[:2] == ["create table ip6 swarmd_tunnel", "add table inet swarmd_tunnel"]
-    assert tables.count("add table inet swarmd_tunnel") == 1
+    assert f"addr replace {tunnel_address(ONE)}/128 dev swg0" in tools.done[-1]
+    assert "route replace unreachable fd73:7761:726d::/48" in tools.done[-1]
 
 
 def test_a_removed_network_is_guarded_while_containers_keep_its_device() -> None:
@@ -165,7 +161,7 @@ async def test_nothing_of_it_stays_behind_the_last_encrypted_network() -> None:
     plain = a_plane("a", "b", "c", is_encrypted=False)
     assert await tunnel.follow(plain, {})
     assert tools.done[0] == "ip link del swg0"
-    assert "delete table inet swarmd_tunnel" in tools.done[-1]
+    assert "delete table ip6 swarmd_tunnel" in tools.done[-1]
     assert not await tunnel.follow(plain, {})
 
 
@@ -225,9 +221,8 @@ async def test_a_link_that_somebody_changed_is_set_up_again(
     tools = Tools("wg", "link")
     tunnel = Tunnel(tools)
     await tunnel.begin()
-    right = Link(
-        name="swg0", mtu=1420, is_up=True, subnets=(f"{tunnel_address(ONE)}/64",), kind="wireguard"
-    )
+    subnets = (f"{tunnel_address(ONE)}/64", f"{TUNNEL_IPV4_ADDRESS}/32")
+    right = Link(name="swg0", mtu=1420, is_up=True, subnets=subnets, kind="wireguard")
     await tunnel.follow(a_plane("a", "b", "c"), {"swg0": msgspec.structs.replace(right, **parts)})
     assert any("addr replace" in line for line in tools.done) == is_mended
 
@@ -256,7 +251,9 @@ ADDED = (
 )
 #: A router gave the peer another port.
 LEARNED = f"b\t(none)\t192.0.2.2:40000\t{tunnel_address(TWO)}/128\t1\t700\t2\t25"
-PEER = a_plane("a", "b", "c").nodes[1]
+PEER, THIRD = (
+    Peer(node.tunnel_end, tunnel_address(node.id)) for node in a_plane("a", "b", "c").nodes[1:]
+)
 
 
 @pytest.mark.parametrize(
@@ -276,10 +273,10 @@ def test_only_wrong_settings_of_a_peer_are_written(before: str, after: str, chan
 def test_a_learned_endpoint_stays_until_the_peer_is_silent_or_moves() -> None:
     peers = Peers()
     later = LEARNED.replace("\t700", "\t800")
-    assert "b" not in peers.changes([LEARNED], a_plane("a", "b", "c").nodes[1:], 0)
+    assert "b" not in peers.changes([LEARNED], [PEER, THIRD], 0)
     assert peers.changes([later], [PEER], STALE_S) == []
     assert peers.changes([later], [PEER], 2 * STALE_S)[-1] == "192.0.2.2:51820"
-    moved = msgspec.structs.replace(PEER, data_path="2001:db8::2")
+    moved = PEER._replace(end=msgspec.structs.replace(PEER.end, address="2001:db8::2"))
     assert peers.changes([LEARNED], [moved], 2 * STALE_S)[-1] == "[2001:db8::2]:51820"
 
 
@@ -295,3 +292,48 @@ async def test_a_key_that_another_node_announces_is_replaced(recorded: str) -> N
         await tunnel.follow(a_plane(recorded, "b", "public of old key"), {})
     assert announced == ["public of new key"]
     assert any("PrivateKey = new key" in line for line in tools.done)
+
+
+def dump(key, *, at="192.0.2.2", owns=False, handshake=1, received=700):
+    allowed = f"{tunnel_address(key)}/128" + (",192.0.2.2/32" if owns else "")
+    return f"{key}\t(none)\t{at}:51820\t{allowed}\t{handshake}\t{received}\t2\t25"
+
+
+@pytest.mark.parametrize(
+    ("later", "is_taken"),
+    [
+        ([dump("b", owns=True), dump("c", handshake=9, received=800)], True),
+        ([dump("b", owns=True, received=800), dump("c", handshake=9, received=800)], False),
+        ([dump("b", owns=True), dump("c", at="198.51.100.7", handshake=9, received=800)], False),
+    ],
+    ids=["the host has joined again", "both are behind one router", "another host claims it"],
+)
+def test_a_data_path_that_two_nodes_announce_goes_to_the_one_that_is_there(later, is_taken):
+    ends = (TunnelEnd(key=key, address="192.0.2.2", port=51820) for key in "bc")
+    rivals = [Peer(end, tunnel_address(end.key), is_partner=True) for end in ends]
+    peers = Peers()
+    peers.changes([dump("b", owns=True), dump("c")], rivals, 0)
+    changes = peers.changes(later, rivals, 60)
+    assert (f"{tunnel_address('c')}/128,192.0.2.2/32" in changes) == is_taken
+
+
+async def test_a_joining_host_gets_no_address_and_cannot_touch_a_nodes_peer():
+    tools = Tools("wg", "kernel")
+    tunnel = Tunnel(tools)
+    await tunnel.begin()
+    for key in ("guest", "b"):
+        tunnel.invite(TunnelEnd(key=key, address="198.51.100.7", port=1))
+    await tunnel.follow(a_plane("a", "b", "c"), {})
+    guest = "peer guest endpoint 198.51.100.7:1 persistent-keepalive 25"
+    assert f"wg set swg0 {guest} {ADDED}" in tools.done
+
+
+async def test_a_service_keeps_the_tunnels_port():
+    tunnel = Tunnel(Tools("wg", "kernel"))
+    await tunnel.begin()
+    port = PlanePort(protocol="udp", published_port=51820, target_port=51820)
+    vpn = PlaneService(id="s", name="vpn", ports=(port,))
+    plane = msgspec.structs.replace(a_plane("a", "b", "c", is_encrypted=False), services=(vpn,))
+    await tunnel.follow(plane, {}, plane.nodes[1:])
+    assert "vpn publishes 51820/udp" in tunnel.problem
+    assert not tunnel.is_up

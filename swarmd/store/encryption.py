@@ -1,0 +1,74 @@
+"""Tells which nodes encrypt the traffic between them, and when all of them have begun to.
+
+A running swarm switches each pair once its tunnel is proven.  When no pair is left, the leader
+*enforces* the encryption: from then on such pairs neither send nor accept plain traffic.
+"""
+
+from collections.abc import Iterable
+
+from msgspec.structs import replace
+
+from swarmd.model.cluster import Cluster
+from swarmd.model.features import LEVEL_0_7
+from swarmd.model.networking.encryption import Encryption, is_private
+from swarmd.model.node import Node, NodeState
+from swarmd.model.settings import read_encryption
+from swarmd.store.entry import Change, PutCluster
+from swarmd.store.marks import PUBLIC
+from swarmd.store.view import View
+
+
+def get_encryption(cluster: Cluster | None) -> Encryption:
+    """Return the pairs that are to encrypt.  There are none until all managers know of them."""
+    if cluster is None or cluster.feature_level < LEVEL_0_7:
+        return Encryption.NONE
+    return read_encryption(cluster.spec.labels)
+
+
+def get_enforced(cluster: Cluster | None) -> Encryption:
+    """Return the pairs that have no plain traffic, even while their tunnel does not work."""
+    return min(cluster.enforced_encryption, get_encryption(cluster)) if cluster else Encryption.NONE
+
+
+def list_living(view: View) -> list[Node]:
+    """Return the nodes that are not down, and whose address is known."""
+    nodes = view.nodes().values()
+    return [node for node in nodes if node.status.state is not NodeState.DOWN and node.data_path]
+
+
+def list_paired(view: View, encryption: Encryption) -> list[Node]:
+    """Return the living nodes that `encryption` pairs with another living node."""
+    if encryption is Encryption.NONE:
+        return []
+    if encryption is Encryption.PUBLIC and not any(view.nodes_marked(PUBLIC)):
+        return []
+    living = list_living(view)
+    ipv4 = [node for node in living if ":" not in node.data_path]
+    ipv6 = [node for node in living if ":" in node.data_path]
+    return [
+        node
+        for family in (ipv4, ipv6)
+        if len(family) > 1 and (encryption is Encryption.ALL or _has_public_address(family))
+        for node in family
+    ]
+
+
+def _has_public_address(nodes: Iterable[Node]) -> bool:
+    return not all(is_private(node.data_path) for node in nodes)
+
+
+def enforce_encryption(view: View) -> list[Change]:
+    """Return the change that enforces the swarm's setting, once all living nodes have switched."""
+    cluster = view.cluster
+    wanted = get_encryption(cluster)
+    if cluster is None or cluster.enforced_encryption is wanted:
+        return []
+    is_wider = wanted > cluster.enforced_encryption
+    if is_wider and not all(_has_switched(node, wanted) for node in list_paired(view, wanted)):
+        return []
+    return [PutCluster(record=replace(cluster, enforced_encryption=wanted))]
+
+
+def _has_switched(node: Node, wanted: Encryption) -> bool:
+    switch = node.description.encryption_switch if node.description else None
+    return switch is not None and switch.encryption is wanted and not switch.plain_peers

@@ -1,0 +1,100 @@
+"""When the leader enforces encryption, what `status` says until then, and who may join."""
+
+import pytest
+from msgspec.structs import replace
+
+from swarmd.ca.tokens import join_token
+from swarmd.errors import ErrorCode, InvalidArgumentError, PreconditionError
+from swarmd.health.encryption import find_plain_traffic
+from swarmd.manager import join_tunnels
+from swarmd.model.networking.encryption import Encryption
+from swarmd.model.node import EncryptionSwitch, NodeState
+from swarmd.model.receiver import Severity
+from swarmd.model.settings import ENCRYPT_DATA
+from swarmd.store.encryption import enforce_encryption, get_enforced
+from swarmd.store.entry import PutCluster
+from tests.unit.dispatcher.cluster import Cluster
+
+NONE, PUBLIC, ALL = Encryption
+DONE = EncryptionSwitch(encryption=PUBLIC)
+STUCK = EncryptionSwitch(encryption=PUBLIC, plain_peers=("n1",))
+
+
+def make_swarm(third_address="198.51.100.7", **third):
+    """Three nodes that were upgraded.  The first two are private, and have switched."""
+    swarm = Cluster()
+    for name in ("n1", "n2", "n3"):
+        parts = {"tunnel_key": name, "encryption_switch": DONE} | (third if name == "n3" else {})
+        swarm.change_node(name, description=replace(swarm.tables.node(name).description, **parts))
+    swarm.change_node("n3", addr=third_address)
+    return swarm
+
+
+def set_label(swarm, value):
+    cluster = swarm.tables.cluster
+    spec = replace(cluster.spec, labels={ENCRYPT_DATA: value})
+    swarm.commit(PutCluster(record=replace(cluster, spec=spec)))
+
+
+def settle(swarm):
+    swarm.commit(*enforce_encryption(swarm.tables))
+    return get_enforced(swarm.tables.cluster)
+
+
+OBSTACLES = {
+    "host-n3 is not encrypted": {"feature_level": 11, "encryption_switch": None},
+    "wireguard-tools": {"tunnel_key": "", "encryption_switch": STUCK},
+    "51820/udp": {"encryption_switch": STUCK},
+}
+
+
+@pytest.mark.parametrize(("words", "third"), OBSTACLES.items(), ids=OBSTACLES)
+def test_one_plain_pair_is_critical_and_holds_up_the_enforcement(words, third):
+    swarm = make_swarm(**third)
+    assert settle(swarm) is NONE
+    (problem,) = find_plain_traffic(swarm.tables)
+    assert problem.severity is Severity.CRITICAL
+    assert words in f"{problem.title} {problem.advice}"
+    swarm.change_node("n3", state=NodeState.DOWN)
+    assert settle(swarm) is PUBLIC
+    assert not list(find_plain_traffic(swarm.tables))
+
+
+@pytest.mark.parametrize("third", OBSTACLES.values(), ids=OBSTACLES)
+def test_private_nodes_need_nothing(third):
+    swarm = make_swarm("100.64.0.3", **third)
+    assert not list(find_plain_traffic(swarm.tables))
+    assert settle(swarm) is PUBLIC
+
+
+def test_each_widening_needs_its_own_proof():
+    swarm = make_swarm()
+    assert settle(swarm) is PUBLIC
+    set_label(swarm, "yes")
+    assert settle(swarm) is PUBLIC
+    set_label(swarm, "no")
+    assert settle(swarm) is NONE
+    assert swarm.tables.cluster.enforced_encryption is NONE
+
+
+def check_host(swarm, address, secret="w"):
+    token = join_token(swarm.tables.cluster.root_certificate, secret)
+    join_tunnels.check_untried_host(swarm.tables, token, address)
+
+
+def test_a_host_tries_its_tunnel_only_if_it_gets_a_partner():
+    check_host(make_swarm("10.0.0.3"), "10.0.0.4")
+    for swarm, address in ((make_swarm(), "10.0.0.4"), (make_swarm("10.0.0.3"), "192.0.2.4")):
+        with pytest.raises(PreconditionError) as refusal:
+            check_host(swarm, address)
+        assert refusal.value.code is ErrorCode.TUNNEL_NEEDED
+        set_label(swarm, "no")
+        check_host(swarm, address)
+
+
+def test_a_node_without_wireguard_is_named_only_to_a_host_with_a_token():
+    swarm = make_swarm(tunnel_key="")
+    with pytest.raises(PreconditionError, match=r"host-n3 cannot encrypt.*wireguard-tools"):
+        check_host(swarm, "10.0.0.4")
+    with pytest.raises(InvalidArgumentError, match="join token"):
+        check_host(swarm, "10.0.0.4", secret="guessed")
