@@ -11,7 +11,7 @@ from swarmd.cli.command import LazyGroup
 from swarmd.cli.help.overlaps import OVERLAPS, find_overlaps
 from swarmd.cli.help.page import DURATION_NOTE, group_commands, group_options, list_examples
 from swarmd.cli.main import root
-from swarmd.model.settings import SETTINGS
+from swarmd.model.settings import ENCRYPT_DATA, SETTINGS
 
 PAGE = Path(__file__).parents[1] / "docs/reference/commands.md"
 SETTINGS_PAGE = PAGE.with_name("settings.md")
@@ -33,12 +33,16 @@ def page() -> str:
     return "\n\n".join([_INTRODUCTION, *commands, *_overlap_blocks()]) + "\n"
 
 
+#: Switches whose absence is not the same as "no".
+_UNSET = {ENCRYPT_DATA: "unless both are private"}
+
+
 def settings_page() -> str:
     """The page of settings, with its one table written from `SETTINGS`."""
     rows = ["| label | of | flag | means | default | level |", "|---|---|---|---|---|---|"]
     for one in SETTINGS.values():
         flag = f"`{one.flag}`" if one.has_flag else ""
-        default = one.default or ("no" if one.type.flag == "switch" else "")
+        default = one.default or _UNSET.get(one.label, "no" if one.type.flag == "switch" else "")
         text = _escaped(one.help).replace("|", r"\|")
         cells = (f"`{one.label}`", one.of, flag, text, default, str(one.level or ""))
         rows.append(f"| {' | '.join(cells)} |")
