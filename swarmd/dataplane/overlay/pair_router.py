@@ -67,7 +67,7 @@ class PairRouter:
     async def _read_kernel(self) -> None:
         """Go on where an earlier daemon has stopped, so that a restart switches no pair back."""
         proven: set[str] = set()
-        for is_ipv6 in (False, True):
+        for is_ipv6 in self._list_families():
             rules = await self._kernel.list_rules(is_ipv6=is_ipv6)
             if any(rule.table == PEER_TABLE for rule in rules):
                 self._may_exist = True
@@ -82,12 +82,16 @@ class PairRouter:
             return
         tables = (f"{family} {TABLE}" for family in ("ip", "ip6", "bridge"))
         await self._kernel.nft("".join(map(removal, tables)))
-        for is_ipv6 in (False, True):
+        for is_ipv6 in self._list_families():
             routes = await self._kernel.list_routes(is_ipv6=is_ipv6)
             rules = await self._kernel.list_rules(is_ipv6=is_ipv6)
             lines = (*plan_routes(Pairs(), routes, has_link=False), *plan_rules(Pairs(), 0, rules))
             await self._run_ip(lines, is_ipv6=is_ipv6)
         self._may_exist = False
+
+    def _list_families(self) -> tuple[bool, ...]:
+        """Return the values of `is_ipv6`.  A kernel without IPv6 refuses to list its rules."""
+        return (False, True) if self._kernel.has_ipv6() else (False,)
 
     async def _run_ip(self, lines: Iterable[str], *, is_ipv6: bool) -> None:
         if text := "".join(f"{line}\n" for line in lines):

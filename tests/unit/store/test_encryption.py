@@ -77,8 +77,8 @@ def test_each_widening_needs_its_own_proof():
     assert swarm.tables.cluster.enforced_encryption is NONE
 
 
-def check_host(swarm, address, secret="w"):
-    token = join_token(swarm.tables.cluster.root_certificate, secret)
+def check_host(swarm, address, *, has_token=True):
+    token = join_token(swarm.tables.cluster.root_certificate, "w" if has_token else "guessed")
     join_tunnels.check_untried_host(swarm.tables, token, address)
 
 
@@ -97,4 +97,4 @@ def test_a_node_without_wireguard_is_named_only_to_a_host_with_a_token():
     with pytest.raises(PreconditionError, match=r"host-n3 cannot encrypt.*wireguard-tools"):
         check_host(swarm, "10.0.0.4")
     with pytest.raises(InvalidArgumentError, match="join token"):
-        check_host(swarm, "10.0.0.4", secret="guessed")
+        check_host(swarm, "10.0.0.4", has_token=False)

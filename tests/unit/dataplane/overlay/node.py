@@ -136,6 +136,13 @@ class Node:
             raise ProcessLookupError(f"process {pid} is gone")
         return self.inside[pid] if pid else list(self.links.values())
 
+    def has_ipv6(self):
+        return False
+
+    async def list_rules(self, *, is_ipv6):
+        assert not is_ipv6
+        return []
+
     async def list_routes(self) -> Sequence[Route]:
         return self.routes
 

@@ -287,7 +287,7 @@ def test_nodes_are_sent_by_id_with_their_data_path_address() -> None:
         PlaneNode(
             id=N1, data_path="192.168.7.1", addresses=("10.77.0.1",), port=80, feature_level=1
         ),
-        PlaneNode(id=N2, data_path="10.77.0.2", addresses=("10.77.0.2",), feature_level=1),
+        PlaneNode(id=N2, data_path="10.77.0.2", addresses=("10.77.0.2",)),
     )
 
 
