@@ -39,7 +39,7 @@ _LARGE_BITS = 8 << 20
 _CLOCK_ROUNDS = 6
 _LONG_RUN_S = 10
 #: What is measured → the page, more options of wrk, and what one request counts.
-_LOADS = {
+LOADS = {
     "kept, requests/s": ("small", ("-c8",), 1.0),
     "new, requests/s": ("small", ("-c8", "-H", "Connection: close"), 1.0),
     "Mbit/s": ("large", ("-c1",), _LARGE_BITS / 1e6),
@@ -172,7 +172,7 @@ def rates(
     ways: Mapping[str, Route], servers: Mapping[str, int], load: str, seconds: int = 1
 ) -> dict[str, Rate]:
     """Run wrk on all these routes at once, and again for longer if one got no answer in time."""
-    page, options, unit = _LOADS[load]
+    page, options, unit = LOADS[load]
     began = {name: server_cpu_s(servers[name]) for name in ways}
     clients = {}
     found = {}
@@ -233,7 +233,7 @@ def main() -> None:
         for host in lab.names():
             lab.run(host, ["sysctl", "-ew", f"net.bridge.bridge-nf-call-iptables={options.brnf}"])
         servers = {name: stack.enter_context(nginx(route)) for name, route in ways.items()}
-        for load in _LOADS:
+        for load in LOADS:
             compare(ways, servers, load, options.rounds)
 
 

@@ -18,6 +18,7 @@ RUNS = {
     ),
     "routes": ("--seconds=1 --rounds=1 --changes=1 --services=1", "a third task answers # s"),
     "take_over": ("--mebibytes=1 --files=4", "hand-back away # s of # s"),
+    "encryption": ("--rounds=1 --seconds=1", "published port # # (# to #) x bare tunnel"),
     "traffic": ("--rounds=1", "encrypted # # (# to #) x overlay"),
     "up": ("--rounds=1 --nodes=1 --python=0 --large=1", "the build's check # # #"),
     "up_layer": ("--rounds=1 --mebibytes=1", "CPU time by hand # swarmd up --detach # x #"),

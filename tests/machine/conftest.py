@@ -11,6 +11,7 @@ from tests.real.conftest import engine_bin
 from tests.real.swarm import RealSwarm
 from tools.lab.lab import EngineOptions, Lab
 from tools.lab.machine import Machine
+from tools.lab.records import DEFAULT_SUBNET
 
 __all__ = ["engine_bin"]
 
@@ -30,11 +31,15 @@ runpy.run_module("swarmd", run_name="__main__")
 
 
 @pytest.fixture(scope="module")
-def swarm(engine_bin: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[RealSwarm]:
+def swarm(
+    engine_bin: Path, tmp_path_factory: pytest.TempPathFactory, request: pytest.FixtureRequest
+) -> Iterator[RealSwarm]:
+    """The hosts have addresses in the module's `SUBNET`, if it has one."""
+    subnet = getattr(request.module, "SUBNET", DEFAULT_SUBNET)
     lab = Lab(os.environ.get("SWARMD_TEST_LAB", "boot"))
     lab.destroy()  # what an interrupted run left
     try:
-        lab.create(2, engine=EngineOptions(program=str(engine_bin / "dockerd")))
+        lab.create(2, engine=EngineOptions(program=str(engine_bin / "dockerd")), subnet=subnet)
         lab.create(4)
         folder = tmp_path_factory.mktemp("swarm")
         made = RealSwarm(lab, engine_bin / "docker", folder, nodes=2)

@@ -6,12 +6,12 @@ import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
-from pathlib import Path
 
 import pytest
 
 from swarmd.agent.task import VACATED
-from tests.machine.emulation import PORT, SERVER, SLOWLY_S, extend_timeouts
+from tests.machine.emulation import PORT, SERVER, SLOWLY_S
+from tests.machine.node import HEARTBEAT_S, HERE, await_boot, await_ready, install, join, task_on
 from tests.real.packages import newest, released
 from tests.real.swarm import SLEEP, RealSwarm, Running
 from tools.lab.busybox import busybox_tar
@@ -19,48 +19,7 @@ from tools.lab.machine import Machine
 
 pytestmark = [pytest.mark.real, pytest.mark.timeout(1800)]
 
-#: The machine's number among the hosts.
-HERE = 3
-#: Long, because an emulated daemon is slow.  A node is down after three of them.
-HEARTBEAT_S = 30
 HELD_BYTES = 20 << 20
-
-
-def await_boot(swarm: RealSwarm, machine: Machine) -> None:
-    ask = ("systemctl", "is-system-running", "--wait")
-    state = swarm.awaited("it has booted", lambda: machine.run(*ask, is_checked=False), SLOWLY_S)
-    assert state == "running\n", machine.run("systemctl", "--failed")
-
-
-def install(machine: Machine, package: Path) -> str:
-    extend_timeouts(machine)
-    machine.run("dd", "of=/tmp/swarmd.deb", data=package.read_bytes())
-    apt = ("env", "DEBIAN_FRONTEND=noninteractive", "apt-get", "install", "--yes", "--reinstall")
-    said = machine.run(*apt, "/tmp/swarmd.deb")
-    assert machine.run("systemctl", "is-active", "swarmd", "swarmd.socket") == "active\nactive\n"
-    return said
-
-
-def join(swarm: RealSwarm, machine: Machine) -> None:
-    machine.run("swarmd", "swarm", "join", "--token", swarm.token("worker"), swarm.ip(1))
-    await_ready(swarm, machine)
-
-
-def await_ready(swarm: RealSwarm, machine: Machine) -> None:
-    swarm.eventually(
-        "it is ready", lambda: swarm.node_states(1).get(machine.name) == "Ready", SLOWLY_S
-    )
-
-
-def task_on(
-    swarm: RealSwarm, number: int, service: str, *, after: Running | None = None
-) -> Running:
-    """Waits until a task runs on a host, and another than `after`."""
-
-    def look() -> Running | None:
-        return next((t for t in swarm.running(service) if t.place == number and t != after), None)
-
-    return swarm.awaited(f"{service} runs on host {number}", look, SLOWLY_S)
 
 
 def asked(swarm: RealSwarm, address: str) -> str:
