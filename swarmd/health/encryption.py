@@ -7,10 +7,10 @@ from swarmd.health.problem import Problem, Topic
 from swarmd.lib.advice import NextStep
 from swarmd.model.features import LEVEL_0_7
 from swarmd.model.networking.devices import TUNNEL_REMEDY
-from swarmd.model.node import Node
+from swarmd.model.node import Node, NodeState
 from swarmd.model.receiver import Severity
 from swarmd.model.settings import read_encryption
-from swarmd.store.encryption import get_enforced, list_paired
+from swarmd.store.encryption import get_enforced, list_paired, list_plain_pairs
 from swarmd.store.view import View
 
 _MAX_NAMES = 5
@@ -22,18 +22,10 @@ def find_plain_traffic(view: View) -> Iterator[Problem]:
         return
     wanted = read_encryption(view.cluster.spec.labels)
     is_enforced = get_enforced(view.cluster) is wanted
-    paired = {node.id: node for node in list_paired(view, wanted) if node.description}
-    older = [node for node in paired.values() if node.feature_level < LEVEL_0_7]
-    unable = [
-        node for node in paired.values() if node.description and not node.description.tunnel_key
-    ]
-    plain = [
-        end
-        for node in paired.values()
-        if node.description and (switch := node.description.encryption_switch)
-        for peer in filter(None, map(paired.get, switch.plain_peers))
-        for end in (node, peer)
-    ]
+    paired = [node for node in list_paired(view, wanted) if node.description]
+    older = [node for node in paired if node.feature_level < LEVEL_0_7]
+    unable = [node for node in paired if node.description and not node.description.tunnel_key]
+    plain = [] if is_enforced else [node for pair in list_plain_pairs(view) for node in pair]
     if older:
         yield _describe(
             f"traffic with {_join_names(older)} is not encrypted",
@@ -47,14 +39,16 @@ def find_plain_traffic(view: View) -> Iterator[Problem]:
             "WireGuard is missing",
             NextStep(TUNNEL_REMEDY),
         )
-    elif plain and not is_enforced:
+    elif plain:
         numbers = {node.description.tunnel_port for node in plain if node.description}
         ports = " and ".join(f"{number or TUNNEL_PORT}/udp" for number in sorted(numbers))
+        down = [node for node in plain if node.status.state is NodeState.DOWN]
         yield _describe(
             f"traffic between {_join_names(plain)} is not encrypted",
             "nothing passes their tunnel, so anybody on the way can read and forge that traffic",
             NextStep(f"open {ports} between the hosts, in both directions"),
             NextStep("if it is open, look for the cause", ("swarmd", "doctor")),
+            *([NextStep(f"start {_join_names(down)} again, or remove it")] if down else []),
         )
 
 

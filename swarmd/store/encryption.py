@@ -63,10 +63,28 @@ def enforce_encryption(view: View) -> list[Change]:
     wanted = get_encryption(cluster)
     if cluster is None or cluster.enforced_encryption is wanted:
         return []
-    is_wider = wanted > cluster.enforced_encryption
-    if is_wider and not all(_has_switched(node, wanted) for node in list_paired(view, wanted)):
-        return []
+    if wanted > cluster.enforced_encryption:
+        have_switched = all(_has_switched(node, wanted) for node in list_paired(view, wanted))
+        if not have_switched or list_plain_pairs(view):
+            return []
     return [PutCluster(record=replace(cluster, enforced_encryption=wanted))]
+
+
+def list_plain_pairs(view: View) -> list[tuple[Node, Node]]:
+    """Return each node with the living peers to which it has reported plain traffic.
+
+    The report of a node that is down still counts, because its tunnel is known to have failed.
+    """
+    wanted = get_encryption(view.cluster)
+    return [
+        (node, peer)
+        for node in view.nodes().values()
+        if node.description and (switch := node.description.encryption_switch)
+        if switch.encryption is wanted
+        for peer in filter(None, map(view.node, switch.plain_peers))
+        if peer.status.state is not NodeState.DOWN and peer.data_path
+        if wanted.covers(node.data_path, peer.data_path)
+    ]
 
 
 def _has_switched(node: Node, wanted: Encryption) -> bool:

@@ -34,7 +34,13 @@ _RULE_PREFERENCES = range(4, 520)
 #: VXLAN's headers and the task's, by the family of the data path and of the task's packet.
 _VXLAN_BYTES = {"ip": 50, "ip6": 70}
 _TCP_BYTES = {"ip": 40, "ip6": 60}
+#: The first byte after the UDP header, its value in VXLAN, and VXLAN's id.
+_FLAGS = "@th,64,8"
+_VXLAN_FLAGS = 8
 _VNI = "@th,96,24"
+#: A change of a routing rule makes the kernel forget the IPv6 routes that VXLAN devices have cached.
+#: A new route in another table does not.
+_FLUSH_IPV6_CACHES = tuple(f"rule {verb} pref 32801 lookup {PEER_TABLE}" for verb in ("add", "del"))
 
 
 class Pairs(msgspec.Struct, frozen=True, kw_only=True):
@@ -97,22 +103,26 @@ def build_tables(pairs: Pairs, plane: DataPlane, vnis: Iterable[int], mtu: int) 
     ip = pairs.family
     vxlan = f"udp dport {plane.vxlan_port}"
     address_type = "ipv4_addr" if ip == "ip" else "ipv6_addr"
-    # A host behind a cloud's NAT has its data path on no link.  So a frame gets an address of the
-    # tunnel when it arrives, and with IPv4 the data path as its source when it leaves.
-    arriving: tuple[str, ...]
-    rerouting: tuple[str, ...]
+    # A host behind a cloud's NAT has its data path on no link.  So a packet gets an address of the
+    # tunnel when it arrives.  That comes before reassembly, which would join it with plain fragments.
+    inner_address = TUNNEL_IPV4_ADDRESS if ip == "ip" else tunnel_address(plane.node_id)
+    arriving = (
+        f'iifname "{TUNNEL}" {ip} daddr set {inner_address} accept',
+        f'{ip} daddr {inner_address} iifname != "lo" drop',
+    )
+    # WireGuard's own packets would loop, if a peer's endpoint had the port of VXLAN.
+    rerouting = [f'{vxlan} oifname "{TUNNEL}" {_FLAGS} != {_VXLAN_FLAGS} drop']
+    reassembled = []
     if ip == "ip":
-        arriving = (
-            # The kernel updates the checksum of an offloaded frame wrongly.  WireGuard has its own.
-            f'{vxlan} iifname "{TUNNEL}" udp checksum set 0 ip daddr set {TUNNEL_IPV4_ADDRESS} accept',
-            f'iifname "{TUNNEL}" drop',
+        # For the same host, the source becomes its data path.  The kernel then updates the checksum
+        # of an offloaded frame wrongly, so the receiver relies on WireGuard's.
+        rerouting.append(
+            f'{vxlan} oifname "{TUNNEL}" ip saddr set {pairs.address} meta mark set {TO_TUNNEL:#x}'
         )
-        rerouting = (
-            f'{vxlan} oifname "{TUNNEL}" ip saddr set {pairs.address} meta mark set {TO_TUNNEL:#x}',
-        )
-    else:
-        arriving = (f'{vxlan} iifname "{TUNNEL}" ip6 daddr set {tunnel_address(plane.node_id)}',)
-        rerouting = ()
+        reassembled = [
+            f"ip daddr {inner_address} {vxlan} udp checksum set 0 accept",
+            f'ip daddr {inner_address} iifname "{TUNNEL}" drop',
+        ]
     leaving = (
         f'{vxlan} oifname != "{TUNNEL}" meta mark {TO_TUNNEL:#x} drop',
         f'{vxlan} oifname != "{TUNNEL}" {ip} daddr != @plain goto refuse',
@@ -122,11 +132,12 @@ def build_tables(pairs: Pairs, plane: DataPlane, vnis: Iterable[int], mtu: int) 
         Set("plain", f"type {address_type}", pairs.plain),
         # Other programs may use the port too.  A set within a rule is empty while it is rewritten.
         Chain("refuse", tuple(f"{_VNI} {vni} drop" for vni in sorted(vnis))),
-        Chain("prerouting", arriving, hook("filter", "prerouting", -300)),
+        Chain("arriving", arriving, hook("filter", "prerouting", -450)),
+        Chain("reassembled", tuple(reassembled), hook("filter", "prerouting", -300)),
         Chain("input", accepting, hook("filter", "input", -300)),
-        Chain("output", rerouting, hook("route", "output", -300)),
+        Chain("output", tuple(rerouting), hook("route", "output", -300)),
         Chain("postrouting", leaving, hook("filter", "postrouting", 0)),
-        # Any `ct` expression makes the kernel reassemble fragments before these chains.
+        # Any `ct` expression makes the kernel reassemble fragments at priority -400.
         Chain("reassembly", ("ct state new accept",)),
     )
     clamping = tuple(
@@ -166,6 +177,8 @@ def plan_routes(pairs: Pairs, routes: Sequence[Route], *, has_link: bool) -> Ite
             yield f"route replace {destination} dev {TUNNEL} table {table} proto kernel {size}"
         if (table, destination, True) not in existing:
             yield f"route replace unreachable {destination} table {table} proto kernel {_LAST_METRIC}"
+    if pairs.family == "ip6" and not pairs.tunnelled <= list_switched(routes):
+        yield from _FLUSH_IPV6_CACHES
     # The rejecting route goes first, so that no packet meets it.
     for table, destination, is_rejecting in sorted(existing, reverse=True):
         if (table, destination) not in wanted:

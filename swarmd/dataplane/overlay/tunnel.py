@@ -174,9 +174,9 @@ class Tunnel:
         await self._configure(_list_peers(plane, partners, self._guests), is_new=is_new)
         if is_new or self.problem or not _is_link_configured(links[TUNNEL], plane, links):
             await self._kernel.sysctl(f"net/ipv6/conf/{TUNNEL}/disable_ipv6", "0")
-            # The route back to a partner's data path leads through the host's card.
-            await self._kernel.sysctl(f"net/ipv4/conf/{TUNNEL}/rp_filter", "2")
             await self._kernel.ip(link_lines(plane, links))
+        # The route back to a partner leads through the host's card.  `sysctl --system` may reset this.
+        await self._kernel.sysctl(f"net/ipv4/conf/{TUNNEL}/rp_filter", "2")
         self.is_up = True
         return is_new
 

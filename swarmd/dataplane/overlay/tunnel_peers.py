@@ -55,6 +55,8 @@ class Peers:
     def __init__(self) -> None:
         #: The last activity of each peer, by public key.
         self._activity: dict[str, _PeerActivity] = {}
+        #: When each peer was added to the link, or 0 if it was there before.
+        self._added_at: dict[str, Seconds] = {}
 
     def changes(self, listed: Iterable[str], peers: Iterable[Peer], now: Seconds) -> list[str]:
         """Return the arguments of `wg set`.  `listed` has the peers' lines of `wg show … dump`."""
@@ -67,7 +69,8 @@ class Peers:
             key: self._measure_silence(peer.end, rows.get(key, _Row()), now)
             for key, peer in wanted.items()
         }
-        owners = _choose_owners(wanted.values(), rows, silence)
+        self._added_at = {key: self._added_at.get(key, 0) if key in rows else now for key in wanted}
+        owners = _choose_owners(wanted.values(), rows, silence, self._added_at)
         arguments: list[str] = []
         for key in rows:
             if key not in wanted:
@@ -101,21 +104,24 @@ class Peers:
 
 
 def _choose_owners(
-    peers: Iterable[Peer], rows: Mapping[str, _Row], silence: Mapping[str, Seconds]
+    peers: Iterable[Peer],
+    rows: Mapping[str, _Row],
+    silence: Mapping[str, Seconds],
+    added_at: Mapping[str, Seconds],
 ) -> dict[str, str]:
     """Map each partner's data path to the key of the one peer that gets its packets.
 
     Several may announce it: a host's former node, or one that lies.  The best claim is that of a
-    peer whose packets come from that address, and then that of the living one which has it already.
+    peer whose packets come from that address, and then that of the newest one that lives.
     """
 
-    def rank(peer: Peer) -> tuple[bool, bool, bool, int]:
+    def rank(peer: Peer) -> tuple[bool, bool, Seconds, bool]:
         end = peer.end
         row = rows.get(end.key, _Row())
         is_there = row.endpoint.rpartition(":")[0].strip("[]") == end.address
         is_alive = silence[end.key] < 2 * KEEPALIVE_S
         is_owner = _format_subnet(end.address) in row.allowed_ips.split(",")
-        return is_there, is_alive, is_owner, int(row.handshake_at)
+        return is_there, is_alive, added_at[end.key], is_owner
 
     partners = sorted((peer for peer in peers if peer.is_partner), key=rank)
     return {peer.end.address: peer.end.key for peer in partners}

@@ -18,6 +18,7 @@ from swarmd.dispatcher.control.spared import is_serving_unattended
 from swarmd.dispatcher.control.versions import canary_shares
 from swarmd.dispatcher.feed.targets import list_routed_ports
 from swarmd.model.deployment.project import container_name, is_compose
+from swarmd.model.features import LEVEL_0_7
 from swarmd.model.ids import NetworkID, NodeID, ServiceID, TaskID
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.network import MTU_OPTION, Network
@@ -293,6 +294,9 @@ def plane_node(node: Node) -> PlaneNode | None:
     if not address:
         return None
     description = node.description or NodeDescription()
+    # Whoever has the address of an older node that is down must not get its plain traffic.
+    is_down_and_old = node.status.state is NodeState.DOWN and node.feature_level < LEVEL_0_7
+    is_level_unknown = node.description is None or is_down_and_old
     return PlaneNode(
         id=node.id,
         data_path=node.data_path,
@@ -301,7 +305,7 @@ def plane_node(node: Node) -> PlaneNode | None:
         tunnel_port=description.tunnel_port or TUNNEL_PORT,
         port=description.port,
         other_addresses=description.other_addresses,
-        feature_level=description.feature_level if node.description else 0,
+        feature_level=0 if is_level_unknown else description.feature_level,
     )
 
 

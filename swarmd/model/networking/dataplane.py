@@ -55,8 +55,8 @@ class PlaneNode(Record, frozen=True, kw_only=True, gc=False):
     port: int = 0
     #: more addresses of its host, from which its own connections may come
     other_addresses: tuple[str, ...] = ()
-    #: the feature level of its swarmd; 0 if it has not reported yet, or the leader is older than
-    #: `LEVEL_0_7`
+    #: the feature level of its swarmd; 0 if it has not reported yet, if it is down and older than
+    #: `LEVEL_0_7`, or if the leader is
     feature_level: int = 0
 
     @property

@@ -208,6 +208,18 @@ def test_data_paths_may_be_ipv6(swarm):
     assert counts["tunnel"]
     assert counts["readable"] == counts["vxlan"] == 0
 
+    # The kernel has now cached the plain routes, and must forget them at the switch.
+    swarmd(swarm, "swarm", "update", "--encrypt-data=false")
+    links = partial(swarm.lab.run, swarm.host(1), ["ip", "link"])
+    swarm.eventually("the tunnel is gone", lambda: "swg0" not in links())
+    site.await_all_ways()
+    swarmd(swarm, "swarm", "update", "--encrypt-data")
+    plain = partial(
+        swarm.lab.run, swarm.host(1), ["nft", "list", "set", "ip6", "swarmd_pairs", "plain"]
+    )
+    swarm.eventually("plain frames are dropped", lambda: "elements" not in plain())
+    site.await_all_ways()
+
 
 def test_an_upgrade_switches_each_pair_under_traffic(swarm, tmp_path):
     def upgrade(number):

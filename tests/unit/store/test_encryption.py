@@ -4,11 +4,12 @@ import pytest
 from msgspec.structs import replace
 
 from swarmd.ca.tokens import join_token
+from swarmd.dispatcher.feed.build import plane_node
 from swarmd.errors import ErrorCode, InvalidArgumentError, PreconditionError
 from swarmd.health.encryption import find_plain_traffic
 from swarmd.manager import join_tunnels
 from swarmd.model.networking.encryption import Encryption
-from swarmd.model.node import EncryptionSwitch, NodeState
+from swarmd.model.node import EncryptionSwitch
 from swarmd.model.receiver import Severity
 from swarmd.model.settings import ENCRYPT_DATA
 from swarmd.store.encryption import enforce_encryption, get_enforced
@@ -55,9 +56,22 @@ def test_one_plain_pair_is_critical_and_holds_up_the_enforcement(words, third):
     (problem,) = find_plain_traffic(swarm.tables)
     assert problem.severity is Severity.CRITICAL
     assert words in f"{problem.title} {problem.advice}"
-    swarm.change_node("n3", state=NodeState.DOWN)
+
+
+def test_an_outage_does_not_enforce_a_tunnel_that_is_known_to_fail():
+    swarm = make_swarm(encryption_switch=STUCK)
+    swarm.down("n3")
+    assert settle(swarm) is NONE
+    (problem,) = find_plain_traffic(swarm.tables)
+    assert "host-n3 again, or remove it" in str(problem.advice)
+
+
+def test_an_older_node_that_is_down_keeps_no_plain_traffic_open():
+    swarm = make_swarm(feature_level=11, encryption_switch=None)
+    assert plane_node(swarm.tables.node("n3")).is_plain_only
+    swarm.down("n3")
     assert settle(swarm) is PUBLIC
-    assert not list(find_plain_traffic(swarm.tables))
+    assert not plane_node(swarm.tables.node("n3")).is_plain_only
 
 
 @pytest.mark.parametrize("third", OBSTACLES.values(), ids=OBSTACLES)

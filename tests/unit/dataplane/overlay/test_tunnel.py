@@ -121,8 +121,8 @@ async def test_the_rules_stand_before_anything_can_be_sent() -> None:
         assert f'@th,96,24 {{ 4100 }} {side} != "swg0" drop' in tools.done[0]
     assert tools.done[1].startswith("wg addconf swg0")
     assert tools.done.pop(2) == f"wg set swg0 {ADDED}", "the third node shares no network"
-    assert f"addr replace {tunnel_address(ONE)}/128 dev swg0" in tools.done[-1]
-    assert "route replace unreachable fd73:7761:726d::/48" in tools.done[-1]
+    assert f"addr replace {tunnel_address(ONE)}/128 dev swg0" in tools.done[-2]
+    assert "route replace unreachable fd73:7761:726d::/48" in tools.done[-2]
 
 
 def test_a_removed_network_is_guarded_while_containers_keep_its_device() -> None:
@@ -225,6 +225,7 @@ async def test_a_link_that_somebody_changed_is_set_up_again(
     right = Link(name="swg0", mtu=1420, is_up=True, subnets=subnets, kind="wireguard")
     await tunnel.follow(a_plane("a", "b", "c"), {"swg0": msgspec.structs.replace(right, **parts)})
     assert any("addr replace" in line for line in tools.done) == is_mended
+    assert "net/ipv4/conf/swg0/rp_filter = 2" in tools.done
 
 
 def test_the_link_has_room_for_ipv6_whatever_the_hosts_network_has() -> None:
@@ -315,6 +316,15 @@ def test_a_data_path_that_two_nodes_announce_goes_to_the_one_that_is_there(later
     peers.changes([dump("b", owns=True), dump("c")], rivals, 0)
     changes = peers.changes(later, rivals, 60)
     assert (f"{tunnel_address('c')}/128,192.0.2.2/32" in changes) == is_taken
+
+
+def test_a_host_that_joins_again_gets_its_data_path_with_its_first_packet():
+    ends = (TunnelEnd(key=key, address="192.0.2.2", port=51820) for key in "cb")
+    rivals = [Peer(end, tunnel_address(end.key), is_partner=True) for end in ends]
+    peers = Peers()
+    peers.changes([dump("b", owns=True)], rivals, 1)
+    changes = peers.changes([dump("b", owns=True), dump("c")], rivals, 2)
+    assert f"{tunnel_address('c')}/128,192.0.2.2/32" in changes
 
 
 async def test_a_joining_host_gets_no_address_and_cannot_touch_a_nodes_peer():
