@@ -73,6 +73,7 @@ from swarmd.model.task import NOT_HEALTHY, UNPLACED_STATES, Task, TaskState, end
 from swarmd.ports import Timestamp
 from swarmd.stacks.crashes import find_crashes, group_by_slot, has_ended_by_itself, is_pause
 from swarmd.stacks.progress import Judge, State
+from swarmd.stacks.saves import is_home_saved
 from swarmd.stacks.stopped import find_stopped_servers, is_declared_server
 from swarmd.store.data_location import find_awaited_volume, locate_data
 from swarmd.store.saves import find_awaited_save
@@ -418,10 +419,12 @@ def _find_save_obstacle(view: View, service: Service) -> str:
     save = find_awaited_save(view, view.current(service))
     if save is None or save.problem:
         return ""
-    stack = view.spec(service).labels.get(NAMESPACE_LABEL)
+    stack = view.spec(service).labels.get(NAMESPACE_LABEL, "")
     saved = {(home.service, home.slot) for home in save.homes}
     for owner, slot, node in bound_slots(view):
         if view.spec(owner).labels.get(NAMESPACE_LABEL) != stack or (owner.name, slot) in saved:
+            continue
+        if not is_home_saved(view, stack, owner):
             continue
         if node.status.state is NodeState.DOWN:
             return node_key(node.id)

@@ -29,7 +29,7 @@ from swarmd.store.view import View
 
 def is_saved(view: View, stack: str) -> bool:
     """Whether the stack's data is to be saved before a release."""
-    all_labels = [view.spec(service).labels for service in view.services_in(stack)]
+    all_labels = [view.bound_spec(service).labels for service in view.services_in(stack)]
     if level_of(view.cluster) < SAVES_LEVEL or not any(map(is_sticky, all_labels)):
         return False
     if choices := {service_labels.get(SAVE_BEFORE_RELEASE) for service_labels in all_labels} & {
@@ -40,6 +40,18 @@ def is_saved(view: View, stack: str) -> bool:
     return any(service_labels.get(PROTECTED) for service_labels in all_labels) or any(
         APP_RECORD_LABEL in config.spec.labels and config.spec.labels.get(NAMESPACE_LABEL) == stack
         for config in view.configs().values()
+    )
+
+
+def is_home_saved(view: View, stack: str, owner: Service) -> bool:
+    """Whether a save of the stack includes the homes of this service.
+
+    A save may stop a service, and puts its data into the repository.  So one that the protection has
+    left out, and that only its data binds, is saved only if the stack's own label asks for saves.
+    """
+    return is_sticky(view.spec(owner).labels) or any(
+        view.spec(service).labels.get(SAVE_BEFORE_RELEASE) == "yes"
+        for service in view.services_in(stack)
     )
 
 

@@ -7,6 +7,7 @@ before a deployment.  It consists of one operation for each home.
 
 from swarmd.dispatcher.control.restart import may_run
 from swarmd.model.cluster import HOUR
+from swarmd.model.storage.homes import list_local_volumes
 from swarmd.model.storage.operation import Action, Mode, Operation, Phase
 from swarmd.model.storage.volumes import SHARED_HOME
 from swarmd.ports import Timestamp
@@ -63,6 +64,15 @@ def may_overtake(operation: Operation, running: Operation) -> bool:
     if running.slot != operation.slot or running.action in (Action.PRUNE, Action.TRIAL):
         return True
     return operation.mode is Mode.LIVE and running.action in (Action.BACKUP, Action.EXPORT)
+
+
+def check_removed_tasks(view: View, operation: Operation) -> None:
+    """Raise TurnError while a removed service still stops on the volumes, as after a rename."""
+    names = {volume.name for volume in operation.volumes}
+    for task in view.tasks_on(operation.source).values():
+        is_stopping = view.service(task.service_id) is None and may_run(view, task)
+        if is_stopping and names & list_local_volumes(view.bound_spec_of(task)):
+            raise TurnError("a task of a removed service is stopping on its volumes")
 
 
 def check_undo(view: View, undo: Operation) -> None:

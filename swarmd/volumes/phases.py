@@ -65,6 +65,7 @@ from swarmd.volumes._leases import describe_lease_wait
 from swarmd.volumes._turns import (
     TurnError,
     are_one_undo,
+    check_removed_tasks,
     check_undo,
     has_waited_too_long,
     make_wait_error,
@@ -264,6 +265,7 @@ def _begin(view: View, operation: Operation, leader: NodeID, now: Timestamp) -> 
     if operation.node_id in operation.failed_nodes and now < resumes_at(operation):
         raise TurnError(f"it tries again soon, after this failure: {operation.earlier_problem}")
     check_passwords_saved(view, operation)
+    check_removed_tasks(view, operation)
     if operation.mode is Mode.STOPPED and not operation.is_unmounted:
         service, _ = find_slot(view, operation.subject)
         if problem := _find_stop_obstacle(view, operation, service):

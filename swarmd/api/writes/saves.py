@@ -21,7 +21,7 @@ from swarmd.model.storage.saves import KEPT_DAYS, KEPT_SAVES, Save, SavedHome, S
 from swarmd.model.storage.stamps import Condition
 from swarmd.ports import Timestamp
 from swarmd.stacks.content import revisions
-from swarmd.stacks.saves import list_members, wake_services
+from swarmd.stacks.saves import is_home_saved, list_members, wake_services
 from swarmd.store.data_location import find_awaited_volume
 from swarmd.store.entry import Change, PutOperation
 from swarmd.store.losses import find_last_backup
@@ -71,13 +71,14 @@ def _is_kept(view: View, stack: str, save: Save, now: Timestamp) -> bool:
 
 
 def _list_homes(view: View, stack: str) -> Iterator[tuple[Service, int, Node]]:
-    """Yield the stack's homes that have volumes, except for slots that were scaled away."""
+    """Yield the stack's saved homes that have volumes, except for slots that were scaled away."""
     members = {service.id for service in list_members(view, stack)}
     for service, slot, node in bound_slots(view):
         is_used = service.id in members and slot <= max(view.spec(service).replicas, 1)
         # An undo could not restore one volume for two homes.
         if (
             is_used
+            and is_home_saved(view, stack, service)
             and _may_have_data(view, service, slot)
             and not find_successor(view, service, slot, node)
         ):
