@@ -177,7 +177,9 @@ class ProtectionHandlers:
         after = forked(view, changes, view.time)
         if not list_homes(after, name):
             gaps = f" This cannot be protected: {' '.join(finder.gaps)}" if finder.gaps else ""
-            raise PreconditionError(f"{name} has no data in named local volumes to copy.{gaps}")
+            raise PreconditionError(
+                f"{name} has no data in named local volumes or host folders to copy.{gaps}"
+            )
         stack = find_stack(view, name)
         if not view.services_in(stack):
             finder.lines.insert(

@@ -32,6 +32,7 @@ from swarmd.model.storage.protection import (
     Protection,
     Settings,
     is_protected,
+    mark_as_owner,
     protect_specs,
     strip_added_settings,
 )
@@ -45,6 +46,7 @@ from swarmd.store.view import View
 from swarmd.volumes.lookups import homes_of
 from swarmd.volumes.protection.homes import (
     find_stack,
+    list_homes,
     list_placed_tasks,
     list_services,
     list_stack_services,
@@ -203,6 +205,10 @@ def _choose_protection(
         if member not in protection or homes_of(view, member, 1) != homes_of(view, owner, 1):
             raise _make_stale_plan_error(name)
         protection[member][SHARED_HOME] = owner
+    # No spec shows whether a host folder has data.
+    for home in list_homes(view, name):
+        if not home.volumes and home.owner.name in settings.policies:
+            protection[home.owner.name] = mark_as_owner(protection[home.owner.name])
     is_ended = not (settings.policies or any(map(is_protected, protection.values())))
     return {} if is_ended else protection
 

@@ -23,7 +23,7 @@ from swarmd.model.service import Service, StoredSpec
 from swarmd.model.settings import BACKUP, CANARY, STICKY, is_one_off, is_sticky, move_after
 from swarmd.model.spec import ModeKind, Mount, ServiceSpec, UpdateConfig, UpdateOrder
 from swarmd.model.storage.folders import is_store
-from swarmd.model.storage.homes import volumes_of
+from swarmd.model.storage.homes import may_overlap, volumes_of
 from swarmd.model.storage.protection import (
     Protection,
     has_own_settings,
@@ -38,7 +38,6 @@ from swarmd.model.storage.volumes import (
     REPLICA_SUFFIX,
     SHARED_HOME,
     UNNAMED,
-    replicas_share_data,
 )
 from swarmd.model.storage.writers import is_system_path
 from swarmd.store.entry import level_of
@@ -271,11 +270,11 @@ def put_at_home(spec: ServiceSpec, owner: str) -> ServiceSpec:
     labels[STICKY] = "yes"
     if owner:
         labels[SHARED_HOME] = owner
-    if replicas_share_data(labels, spec.replicas):
-        return replace(spec, labels=labels)
+    spec = replace(spec, labels=labels)
+    if may_overlap(spec):
+        return spec
     return replace(
         spec,
-        labels=labels,
         update_config=_stop_first(spec.update_config),
         rollback_config=_stop_first(spec.rollback_config),
     )

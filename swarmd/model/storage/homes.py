@@ -40,6 +40,7 @@ from swarmd.model.storage.volumes import (
     MIRROR,
     REPLICA_SUFFIX,
     SHARED_HOME,
+    TWO_WRITERS,
     Volume,
     replicas_share_data,
     volumes,
@@ -178,6 +179,11 @@ def can_share_home(spec: ServiceSpec) -> bool:
     return not has_replicas and not any(".Task." in name for name in list_local_volumes(spec))
 
 
+def may_overlap(spec: ServiceSpec) -> bool:
+    """Whether two tasks of a service with a home may use its data at once."""
+    return spec.labels.get(TWO_WRITERS) == "yes" or replicas_share_data(spec.labels, spec.replicas)
+
+
 def explain_obstacle(spec: ServiceSpec) -> str:
     """Return why a service cannot stay with its volumes, with any remedy, or "" if it can."""
     if spec.mode.kind is not ModeKind.REPLICATED:
@@ -188,9 +194,10 @@ def explain_obstacle(spec: ServiceSpec) -> str:
     if move_after(spec.labels):
         return f"with the label {MOVE_AFTER}, it starts empty when its host dies"
     orders = (config.order for config in (spec.update_config, spec.rollback_config) if config)
-    if UpdateOrder.START_FIRST in orders and not replicas_share_data(spec.labels, spec.replicas):
+    # A single replica with data is updated stop-first anyway, so a home takes nothing from it.
+    if UpdateOrder.START_FIRST in orders and not (can_share_home(spec) or may_overlap(spec)):
         return (
-            "with the order start-first, two of its tasks write to the data at once. Run `swarmd "
+            "with the order start-first, two of its tasks may write to the data at once. Run `swarmd "
             f"service update --update-order stop-first --rollback-order stop-first {spec.name}`, "
             "and change its file too"
         )

@@ -72,6 +72,11 @@ def strip_added_settings(labels: _Labels) -> dict[str, str]:
     return {key: text for key, text in labels.items() if key not in added}
 
 
+def mark_as_owner(labels: _Labels) -> dict[str, str]:
+    """Return the labels for a `Protection` in which the service owns data, whatever it mounts."""
+    return {_ADDED_LABEL: "", **labels}
+
+
 def has_own_settings(labels: _Labels) -> bool:
     """Whether a service itself says how its data is copied.  Only the owner of a home can."""
     return any(key.startswith((*_DEFAULTS, MOVE_AFTER)) for key in strip_protection(labels))

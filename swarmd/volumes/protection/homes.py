@@ -115,7 +115,7 @@ def list_placed_tasks(view: View, service: Service) -> list[Task]:
 
 
 def list_homes(view: View, stack: str) -> list[Home]:
-    """Return the homes of `list_services` that have volumes or host folders.
+    """Return the homes of `list_services` that have named volumes or host folders.
 
     The homes whose owners are best suited to own a merged home come first.
     """
@@ -125,12 +125,15 @@ def list_homes(view: View, stack: str) -> list[Home]:
         if owner.id not in service_ids or not follows_schedule(view, owner, slot):
             continue
         members = [member for member in sharers(view, owner, slot) if member.id in service_ids]
+        folders = list_saved_folders(view, owner, slot, node)
+        if not (folders or any(list_kept_mounts(view.spec(member)) for member in members)):
+            continue
         is_shared = SHARED_HOME in view.spec(owner).labels
         spares = list(list_new_homes(view, owner, slot, node)) if is_shared else []
         obstacles = list(list_spec_obstacles(view, owner, slot, is_mirrored=True))
         if volumes := list_mirrored_volumes(view, owner, slot, node):
             homes.append(Home(owner, slot, node, members, volumes, spares, obstacles))
-        elif list_saved_folders(view, owner, slot, node):
+        elif folders:
             homes.append(Home(owner, slot, node, members, (), (), obstacles))
 
     def rank(home: Home) -> tuple[bool, bool, bool, str]:

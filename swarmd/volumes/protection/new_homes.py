@@ -1,9 +1,9 @@
 """Finds the node with the data of each service that `swarmd protect` must pin to a node first.
 
 A *home* is the node to which a replica is pinned, because its volumes are there.  `swarmd up` gives
-services their homes, but services from `docker stack deploy` or `docker service create` have none.
-Their tasks may have run on any node, so several nodes may have a volume of the same name.  The
-volume that a task uses now is taken as the real one.  If no task runs, only one node may have such
+services their homes by labels, which those from `docker stack deploy` or `docker service create`
+lack.  Several nodes may have a volume of the same name.  The real one is where the leader has bound
+the service, or else the one that a task uses now.  If there is neither, only one node may have such
 a volume.
 """
 
@@ -26,6 +26,7 @@ from swarmd.model.storage.databases import find_database_volumes, list_database_
 from swarmd.model.storage.homes import can_share_home, explain_obstacle, list_local_volumes
 from swarmd.model.storage.protection import NamedVolume, NewHome, has_own_settings
 from swarmd.model.storage.volumes import SHARED_HOME
+from swarmd.model.storage.written import keeps_anonymous_volume, may_be_bound
 from swarmd.model.task import Task
 from swarmd.ports import Volume
 from swarmd.store.data_location import is_old_copy
@@ -45,6 +46,7 @@ from swarmd.volumes.protection.homes import (
     list_placed_tasks,
     list_services,
 )
+from swarmd.volumes.slot_folders import list_saved_folders
 from swarmd.volumes.states import NodeVolume, State, node_volumes
 
 
@@ -97,7 +99,7 @@ class HomeFinder:
         specs = list(map(self._view.spec, group))
         named = [volume for service in group for volume in self._name_volumes(service)]
         self.gaps += [gap for service in group for gap in self._describe_anonymous(service, named)]
-        if not (named or self._has_local_data(specs)):
+        if not (named or self._has_local_data(specs) or any(map(self._has_folder, group))):
             return
         if all(map(_is_left_out, specs)):
             self.gaps += [
@@ -164,6 +166,12 @@ class HomeFinder:
         self.gaps += [f"Volume {name}, which has a driver or options." for name in sorted(remote)]
         return not remote and any(map(list_kept_mounts, specs))
 
+    def _has_folder(self, service: Service) -> bool:
+        """Return whether the service has written to a host folder that a backup would save."""
+        view = self._view
+        homes = homes_of(view, make_home_label(view.bound_spec(service), 1))
+        return any(list_saved_folders(view, service, 1, node) for node in homes)
+
     def _has_home(self, specs: Sequence[ServiceSpec]) -> bool:
         owners = {spec.labels.get(SHARED_HOME, "") for spec in specs}
         if owners == {""}:
@@ -229,13 +237,19 @@ class HomeFinder:
         yield from named_by_path.values()
 
     def _describe_anonymous(self, service: Service, named: Sequence[NamedVolume]) -> Iterator[str]:
+        spec = self._view.spec(service)
         named_paths = {volume.path for volume in named if volume.service == service.name}
+        anonymous_paths = {volume.target for volume, _ in self._list_anonymous(service)}
         binding = self._view.binding_of(service)
         kept_paths = {mount.target for mount in binding.image_volumes} if binding else set()
-        if not (named or list_kept_mounts(self._view.spec(service))):
+        if may_be_bound(spec) and spec.replicas <= 1:  # its first write binds such a volume
+            kept_paths |= {path for path in anonymous_paths if keeps_anonymous_volume(spec, path)}
+        if not (named or list_kept_mounts(spec) or self._has_folder(service)):
             for path in sorted(kept_paths):
-                yield f"{path} of {service.name}, an anonymous volume. Mount a named one there."
-        anonymous_paths = {volume.target for volume, _ in self._list_anonymous(service)}
+                yield (
+                    f"{path} of {service.name}, an anonymous volume. If it keeps data there, mount "
+                    "a named volume."
+                )
         for path in sorted(anonymous_paths - named_paths - kept_paths):
             yield (
                 f"{path} of {service.name}, where each new task starts empty, also one that this "

@@ -150,17 +150,23 @@ def test_a_host_that_can_have_no_pool_still_gets_backups(pinned: Blog, monkeypat
     assert "Each backup and each release stops db" in said
 
 
-def test_a_service_with_only_a_host_folder_gets_backups(one_host: Blog) -> None:
+@pytest.mark.parametrize("labels", [{}, {"swarmd.sticky": "yes"}], ids=["plain", "sticky"])
+def test_a_service_with_only_a_host_folder_gets_backups(one_host: Blog, labels: dict) -> None:
     blog = one_host
     blog.grow()
-    deploy = {"labels": {"swarmd.sticky": "yes"}}
+    deploy = {"labels": labels}
     blog.write_file(dumps={"image": "busybox", "volumes": ["/srv/dumps:/dumps"], "deploy": deploy})
     assert docker.deploy("blog", sorted).code == 0
     blog.user.wait(10)
     home = blog.find_host("dumps")
     home.engine.directories["/srv/dumps"] = ("a dump",)
+    blog.user.wait(20)
     said = blog.run(f"{PROTECT} blog")
     assert "has no copy" not in said
+    assert "no further backup is scheduled" not in said
+    assert docker.deploy("blog", sorted).code == 0
+    assert blog.labels("dumps")["swarmd.backup"] == "@daily"
+    assert "swarmd.mirror" not in blog.labels("dumps")
     assert not any(machine.engine.has_pool for machine in blog.world.machines)
     home.engine.directories["/srv/dumps"] = ("damage",)
     blog.run("swarmd volume restore blog_dumps")

@@ -13,15 +13,20 @@ from swarmd.api.writes._deployments import ServiceDeployment
 from swarmd.client.http import Client
 from swarmd.deploy import protect
 from swarmd.errors import PreconditionError
+from swarmd.model.ids import RequestID
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.settings import BACKUP, STICKY
 from swarmd.model.spec import UpdateOrder
+from swarmd.model.storage.slot_volumes import LeftCopy, SlotVolumes
 from swarmd.model.storage.volumes import FAILOVER_MAX_LOSS, MIRROR, PROTECTED, SHARED_HOME
 from swarmd.model.user import Caller, Rights, UserRole
 from swarmd.sim.workloads.client import Client as SimClient
 from swarmd.sim.workloads.data import set_up_backups
+from swarmd.sim.world import Machine
 from swarmd.stacks.kept_protection import _settle_shared_volumes, drop_passed_settings
+from swarmd.store.entry import PutSlotVolumes
 from swarmd.store.losses import find_last_backup
+from swarmd.store.sequencer import Write
 from swarmd.volumes.former_names import UNREADABLE_BACKUP, is_readable
 from swarmd.volumes.recovery import Disaster, Method, Recovery, forecast_recovery
 from tests.advice import find_commands
@@ -40,6 +45,7 @@ DB_WITH_FILES = DB | {"volumes": [*DB["volumes"], *WEB["volumes"]]}
 UPDATE = "swarmd service update -d --no-resolve-image"
 CREATE = "swarmd service create -d --no-resolve-image"
 START_FIRST = {"deploy": {"update_config": {"order": "start-first"}}}
+REPLICAS_START_FIRST = WEB | {"deploy": START_FIRST["deploy"] | {"replicas": 2}}
 
 
 def deploy(blog: Blog, order=sorted, **services: dict) -> str:
@@ -421,6 +427,26 @@ def test_a_renamed_service_that_was_left_out_finds_its_rows(stack: Blog) -> None
     assert "does not cover the volumes of blog_pg" in deploy(stack, pg=DB, web=WEB)
     assert SHARED_HOME not in stack.labels("pg")
     assert "a row" in stack.read("pg", "data")
+    assert find_last_backup(stack.view, ("blog_pg", 1)) is None
+
+
+def test_a_release_stops_and_saves_no_service_that_was_left_out(stack: Blog) -> None:
+    stack.run(f"{PROTECT} blog_web")
+    tasks = set(stack.view.tasks_of(stack.view.service_named("blog_db").id))
+    deploy(stack, db=DB, web=WEB | {"image": "app:2"})
+    assert set(stack.view.tasks_of(stack.view.service_named("blog_db").id)) == tasks
+    assert "a row" not in str(stack.world.storage.contents)
+    said = stack.run("swarmd stack rollback --with-data --yes --no-resolve-image blog")
+    assert "the data of blog_db.1 was not saved" in said
+
+
+def test_a_save_that_a_label_asks_for_waits_for_the_task_of_a_former_name(stack: Blog) -> None:
+    web = WEB | {"deploy": {"labels": {"swarmd.save-before-release": "yes"}}}
+    deploy(stack, db=DB, web=web)
+    stack.run(f"{PROTECT} blog_web")
+    deploy(stack, pg=DB, web=web)
+    assert "a row" in stack.read("pg", "data")
+    assert find_last_backup(stack.view, ("blog_pg", 1))
 
 
 def test_a_name_that_was_left_out_returns_to_a_protected_volume(stack: Blog) -> None:
@@ -469,7 +495,7 @@ def test_the_anonymous_volume_of_a_database_gets_a_name(
     post = Client.post
     name = "blog_at.db.var.lib.mysql"
     services = {"db": {"image": "mariadb:1"}, "web": {"image": "app:1"}}
-    blog.world.registry.volumes["app:1"] = ("/cache",)
+    blog.world.registry.volumes["app:1"] = ("/cache", "/tmp/scratch")
     blog.world.registry.volumes["mariadb:1"] = ("/var/lib/mysql",)
     deploy(blog, **services)
     (anonymous,) = blog.find_host("db").engine.volumes
@@ -478,7 +504,9 @@ def test_the_anonymous_volume_of_a_database_gets_a_name(
         patch.setattr(Client, "post", interrupt)
         blog.run(f"{PROTECT} blog", 130)
     said = blog.run(f"{PROTECT} blog")
-    assert "/cache of blog_web, where each new task starts empty" in said
+    assert "/cache of blog_web, an anonymous volume" in said
+    assert "/tmp/scratch of blog_web, where each new task starts empty" in said
+    assert "web.1" not in said
     deploy(blog, **services)
     blog.run("swarmd stack rollback --no-resolve-image blog 1")
     blog.user.wait(60)
@@ -490,20 +518,26 @@ def test_the_anonymous_volume_of_a_database_gets_a_name(
     assert "a row" in find_rows(blog, "blog_db", name)[1]
 
 
-def test_a_service_without_a_task_is_bound_to_its_only_volume(stack: Blog) -> None:
-    blog = stack
-    first = blog.find_host("web")
+def move_without_data(blog: Blog, name: str) -> Machine:
+    """The service runs on the other host, on a new volume.  Returns the host that it has left."""
+    blog.run(f"{UPDATE} --label-add {STICKY}=no blog_{name}")
+    first = blog.find_host(name)
     blog.run(f"swarmd node update --availability drain {first.name}")
-    blog.user.wait(20)
+    blog.user.wait(30)
     blog.run(f"swarmd node update --availability active {first.name}")
-    other = blog.find_host("web")
-    blog.run("swarmd volume accept-loss blog_web.1")
-    assert f"{first.name} has a volume blog_files too" in blog.run("swarmd protect blog", 1)
+    blog.run(f"{UPDATE} --label-rm {STICKY} blog_{name}")
+    blog.user.wait(20)
+    assert blog.find_host(name) is not first
+    return first
+
+
+def test_a_service_without_a_task_is_protected_where_it_is_bound(stack: Blog) -> None:
+    blog = stack
+    other = blog.find_host("db")
+    other.engine.volume("blog_files", {})
     blog.run("swarmd service scale blog_web=0")
     blog.user.wait(20)
-    refusal = blog.run(f"{PROTECT} blog", 1)
-    (mark,) = (command for command in find_commands(refusal) if command.endswith(other.name))
-    blog.run(mark)
+    assert f"{other.name} has a volume blog_files too" in blog.run("swarmd protect blog", 1)
     assert "while it is scaled to 0" in blog.run(f"{PROTECT} blog_web", 1)
     assert "while it is scaled to 0" in blog.run(f"{PROTECT} blog")
     deploy(blog, db=DB, web=WEB)
@@ -511,13 +545,33 @@ def test_a_service_without_a_task_is_bound_to_its_only_volume(stack: Blog) -> No
     assert blog.labels("web").keys() >= COPIES
 
 
+def test_a_service_that_has_never_run_needs_a_choice_among_its_volumes(hosts: Blog) -> None:
+    blog = hosts
+    first, other = blog.world.machines[1:]
+    for host in (first, other):
+        host.engine.volume("blog_files", {})
+        host.engine.directories[host.engine.locate("blog_files")] = (f"of {host.name}",)
+    deploy(blog, db=DB, web=WEB | {"deploy": {"replicas": 0}})
+    refusal = blog.run(f"{PROTECT} blog", 1)
+    (mark,) = (command for command in find_commands(refusal) if command.endswith(other.name))
+    blog.run(mark)
+    blog.run(f"{PROTECT} blog")
+    deploy(blog, db=DB, web=WEB)
+    assert f"of {first.name}" in blog.read("web", "files")
+
+
 def test_a_service_that_has_left_its_data_is_protected_only_after_a_choice(stack: Blog) -> None:
     """Otherwise the empty volume gets the copies, and a fail-over sets the real one aside."""
     blog = stack
-    first = blog.find_host("db")
-    blog.run(f"swarmd node update --availability drain {first.name}")
-    blog.user.wait(20)
-    blog.run(f"swarmd node update --availability active {first.name}")
+    first = move_without_data(blog, "db")
+    copy = LeftCopy(
+        node_id=first.node_id, hostname=first.name, names=("blog_data",), left_at=blog.view.time
+    )
+    # Only version 0.6 makes such a record.
+    change = PutSlotVolumes(record=SlotVolumes(service="blog_db", slot=1, left=(copy,)))
+    write = Write(request_id=RequestID(""), principal="test", decide=lambda *_: [change])
+    leader = blog.swarm.first
+    blog.swarm.loop.run_until_complete(leader.manager.store.write(write))
     assert f"the data that it left on {first.name}" in blog.run(f"{PROTECT} blog", 1)
     assert STICKY not in blog.labels("db")
     blog.run(find_commands(blog.run("swarmd status", 1))[0])
@@ -571,15 +625,18 @@ def test_the_settings_of_the_file_win(hosts: Blog) -> None:
 
 
 def test_what_cannot_be_protected_is_refused_before_any_change(hosts: Blog) -> None:
+    def on(hostname: str) -> dict:
+        return {"deploy": {"placement": {"constraints": [f"node.hostname=={hostname}"]}}}
+
     blog = hosts
     everywhere = {"deploy": {"mode": "global"}}
     refusals = {
-        "start-first": {"db": DB | START_FIRST},
+        "start-first": {"web": REPLICAS_START_FIRST},
         "shares a volume, but it is global": {"web": WEB, "agent": WEB | everywhere},
         "blog_agent: it is global": {"agent": WEB | everywhere},
-        "different volumes of one name": {"web": WEB, "worker": WEB},
+        "different volumes of one name": {"web": WEB | on("h2"), "worker": WEB | on("h3")},
         "share volume blog_files on": {"web": WEB | {"deploy": {"replicas": 3}}},
-        "no data in named local volumes": {"web": {"volumes": ["/srv:/srv"]}},
+        "no data in named local volumes": {"web": {"volumes": ["/srv:/srv:ro"]}},
     }
     for words, services in refusals.items():
         deploy(blog, **services)
@@ -605,9 +662,20 @@ def test_what_cannot_be_protected_is_refused_before_any_change(hosts: Blog) -> N
 
 
 def test_the_advice_against_start_first_leads_to_a_protection(hosts: Blog) -> None:
-    deploy(hosts, db=DB | START_FIRST)
+    deploy(hosts, web=REPLICAS_START_FIRST)
     hosts.user.follow(hosts.swarm.first, hosts.run(f"{PROTECT} blog", 1))
-    assert "another host starts db" in hosts.run(f"{PROTECT} blog")
+    assert "Keep each replica of web" in hosts.run(f"{PROTECT} blog")
+
+
+def test_a_single_replica_with_start_first_is_protected_and_updated_as_before(hosts: Blog) -> None:
+    two_writers = {"deploy": START_FIRST["deploy"] | {"labels": {"swarmd.two-writers": "yes"}}}
+    services = {"db": DB | START_FIRST, "web": WEB | two_writers}
+    deploy(hosts, **services)
+    assert "another host starts db and web" in hosts.run(f"{PROTECT} blog")
+    deploy(hosts, **services)
+    specs = list_specs(hosts)
+    assert specs["blog_db"].update_config.order is UpdateOrder.STOP_FIRST
+    assert specs["blog_web"].update_config.order is UpdateOrder.START_FIRST
 
 
 def test_an_older_client_or_manager_is_refused(stack: Blog, monkeypatch) -> None:
