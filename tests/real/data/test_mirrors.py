@@ -30,7 +30,8 @@ def make_pools(shop: Shop) -> None:
     assert "has no pool" in run_on(swarm, 1, "swarmd volume pool show", 1)
     assert "at least 1GiB" in run_on(swarm, 1, "swarmd volume pool create --size 10M", 1)
     for number in swarm.numbers:
-        assert "commits take" in run_on(swarm, number, "swarmd volume pool create --size 1G")
+        said = run_on(swarm, number, "swarmd volume pool create --size 1G")
+        assert "half as many commits" in said
         assert "of 1.9" in run_on(swarm, number, "swarmd volume pool grow --size 2100M")
         file = swarm.lab.host_folder(swarm.host(number)) / "docker/volumes-pool.img"
         assert file.stat().st_blocks * 512 >= file.stat().st_size, "it is not sparse"
