@@ -7,7 +7,7 @@ and `networks` convert those parts; this module converts the rest.
 import posixpath
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import cast
 
 from swarmd.compose import api, model
@@ -29,7 +29,13 @@ from swarmd.model.names import (
     dns_name_problem,
     is_image,
 )
-from swarmd.model.networking.port_addresses import HOST_IP, to_label
+from swarmd.model.networking.port_addresses import (
+    ALL_ADDRESSES,
+    HOST_IP,
+    Key,
+    format_open_ports,
+    to_label,
+)
 from swarmd.model.settings import PUBLISH_ON
 from swarmd.model.storage.per_slot import expand_per_slot
 
@@ -63,6 +69,8 @@ class StackSpecs:
     folder: str = ""
     #: Whether the files were read in Compose's dialect.
     is_compose: bool = False
+    #: For each service, the ports that its file publishes on `0.0.0.0`, as `openPorts` of the API.
+    open_ports: Mapping[str, str] = field(default_factory=dict)
 
     def locate_mounts(self, service: str) -> Place:
         """Return the place of the service's `volumes`, which may be in any file that defines it."""
@@ -112,6 +120,10 @@ def specs(loaded: Loaded, stack: str, *, read_data: ReadData) -> StackSpecs:
         left_out=tuple(name_in(stack, name) for name in loaded.left_out),
         folder=loaded.folder,
         is_compose=loaded.is_compose,
+        open_ports={
+            name_in(stack, name): _format_open_ports(service)
+            for name, service in loaded.model["services"].items()
+        },
     )
 
 
@@ -316,7 +328,7 @@ class _Converter:
                     "TargetPort": port.get("target"),
                     "PublishedPort": port.get("published"),
                     "PublishMode": port.get("mode"),
-                    HOST_IP: port.get("host_ip"),
+                    HOST_IP: None if _is_opened(port) else port.get("host_ip"),
                 }
             )
             for port in sorted(self._service.get("ports", []), key=_port_order)
@@ -328,6 +340,18 @@ class _Converter:
         except InvalidArgumentError as error:
             raise self._locate("ports").refusal(str(error)) from error
         return list(ports_without_addresses), label
+
+
+def _is_opened(port: model.Port) -> bool:
+    return port.get("host_ip") == ALL_ADDRESSES
+
+
+def _format_open_ports(service: model.Service) -> str:
+    return format_open_ports(
+        Key.of(port.get("protocol"), port.get("published"), port.get("target", 0))
+        for port in service.get("ports", [])
+        if _is_opened(port)
+    )
 
 
 def _port_order(port: model.Port) -> tuple[int, int, str]:

@@ -115,6 +115,8 @@ async def _build_request(client: Client, user: User, action: Action) -> Json:
         }
     if isinstance(action, Rollback):
         query["rollback"] = "previous"
+    if isinstance(action, Update):
+        query["keepSettings"] = "0"  # what the user has deleted from the spec is meant to go
     body = _change_spec(api_object["Spec"], action)
     return {"Method": "POST", "Path": f"{path}/update", "Query": query, "Body": body}
 

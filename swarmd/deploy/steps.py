@@ -353,8 +353,10 @@ class _Deployer:
     ) -> tuple[Write, str]:
         headers = self._auth_headers(operation.spec)
         spec, warning = self._resolve_spec(operation, headers)
+        open_ports = self._specs.open_ports.get(operation.name)
+        query = {"openPorts": open_ports} if open_ports else {}
         if isinstance(operation, compose.CreateService):
-            return Write("POST", "/services/create", None, headers, spec), warning
+            return Write("POST", "/services/create", query or None, headers, spec), warning
         checks_image = operation.resolves_image or self._specs.is_compose
         is_restart_requested = operation.name in self._restarted
         if is_restart_requested or (checks_image and self._was_rebuilt(operation.id, spec)):
@@ -364,7 +366,7 @@ class _Deployer:
                 "TaskTemplate": {**template, "ForceUpdate": template["ForceUpdate"] + 1},
             }
         target = path("services", operation.id, "update")
-        query = {"version": str(operation.version), "keepSettings": "1"}
+        query |= {"version": str(operation.version), "keepSettings": "1"}
         if any(label == ROUTE or label.startswith("traefik.") for label in spec["Labels"]):
             query["keepGuards"] = "1"  # a leader of swarmd 0.4 reads this flag instead
         if self._source:

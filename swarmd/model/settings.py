@@ -542,16 +542,23 @@ def is_autoscaled(labels: Mapping[str, str]) -> bool:
     return bool(labels.get(MAX) and (labels.get(AUTOSCALE) or labels.get(TIMETABLE)))
 
 
-#: The label prefixes of settings that an operator may make by hand, outside a stack's files; see
-#: `stacks.manual_settings`.
-OPERATOR_SETTINGS = (
+#: The label prefixes of the settings that ask for copies of a service's data.
+COPY_SETTINGS = (
     BACKUP,
     RESTORE_COMMAND,
     volumes.DUMP_COVERS,
     volumes.MIRROR,
     volumes.FAILOVER_MAX_LOSS,
+)
+#: The label prefixes of settings that an operator may make by hand, outside a stack's files; see
+#: `stacks.manual_settings`.
+OPERATOR_SETTINGS = (
+    *COPY_SETTINGS,
     MOVE_AFTER,
     FOLLOW_IMAGE,
+    routes.RATE,
+    routes.FORWARD_AUTH_HEADERS,
+    routes.FORWARD_AUTH_FOR,
 )
 
 

@@ -31,7 +31,8 @@ Rollbacks and data:
     unchanged_files   warns that the next deployment undoes a rollback by hand
     saves             decides which writes wait until data is saved or restored
     protection        finds the settings that `swarmd protect` has given a stack
-    kept_protection   puts those settings back into a client's spec that lacks them
+    kept_protection   puts them back into a spec that omits them, like guards and manual settings
+    predecessors      finds the services whose routes, ports or volumes a spec takes over
 
 Other rules for a client's write:
 

@@ -1,4 +1,4 @@
-"""Decides how much of its stack's protection a client's spec keeps. Pure.
+"""Decides what a client's spec keeps although it omits it.  Pure.
 
 `docker stack deploy` sends each service alone, in any order, and with only the labels of its file.
 A spec that lacks the label `PROTECTED` therefore gets its home and its settings back. A spec that
@@ -6,9 +6,13 @@ has the label comes from a client that knows about protection, such as `swarmd u
 update`, and stays as it is.
 
 The same holds for the volumes and homes that the take-over of a Docker swarm has added, and for
-the homes that a stack file has inherited from `swarmd up`.
+the homes that a stack file has inherited from `swarmd up`.  `keep_protection` decides all that.
+
+`keep_omitted` then adds the guards of routes, the addresses of ports and the settings that were made
+by hand.  They come from the stored spec, or from a predecessor, as after a rename.
 """
 
+import enum
 from collections.abc import Iterator, Sequence
 from itertools import takewhile
 from typing import NamedTuple
@@ -31,7 +35,27 @@ from swarmd.model.features import STACK_PROTECTION_LEVEL
 from swarmd.model.ids import NodeID
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.node import NodeState
-from swarmd.model.settings import STICKY, home_label, is_one_off, is_sticky, move_after
+from swarmd.model.routing import routes
+from swarmd.model.routing.kept_access import (
+    Inherited,
+    Openings,
+    describe_kept_access,
+    keep_access,
+    restore_access,
+)
+from swarmd.model.service import Service
+from swarmd.model.settings import (
+    BACKUP,
+    COPY_SETTINGS,
+    FOLLOW_IMAGE,
+    MOVE_AFTER,
+    STICKY,
+    describe_kept_settings,
+    home_label,
+    is_one_off,
+    is_sticky,
+    move_after,
+)
 from swarmd.model.spec import ModeKind, ServiceSpec
 from swarmd.model.storage.homes import can_share_home, explain_obstacle, list_local_volumes
 from swarmd.model.storage.operation import REPLACING_ACTIONS
@@ -42,8 +66,15 @@ from swarmd.model.storage.protection import (
     has_same_copies,
     is_protected,
     strip_added_settings,
+    strip_protection,
 )
-from swarmd.model.storage.volumes import KEPT_HOME, PROTECTED, SHARED_HOME
+from swarmd.model.storage.volumes import KEPT_HOME, MIRROR, PROTECTED, SHARED_HOME
+from swarmd.stacks.manual_settings import list_manual_settings
+from swarmd.stacks.predecessors import (
+    find_data_predecessors,
+    find_inherited_addresses,
+    map_route_predecessors,
+)
 from swarmd.stacks.protection import find_protection, list_last_specs
 from swarmd.store.entry import level_of
 from swarmd.store.find import refer_to_node
@@ -66,6 +97,110 @@ class Kept(NamedTuple):
 
     spec: ServiceSpec
     warnings: Sequence[str] = ()
+
+
+class Origin(enum.Enum):
+    """Where a client's spec comes from, which tells what an omission means."""
+
+    #: a stack's files, sent by swarmd, which says so
+    FILES = enum.auto()
+    #: the stored spec, changed by a user: what it lacks was removed on purpose
+    EDIT = enum.auto()
+    #: anything else, such as `docker stack deploy`
+    UNKNOWN = enum.auto()
+
+
+# ---- guards, addresses and manual settings
+
+
+def keep_omitted(
+    view: View, service: Service | None, sent: ServiceSpec, origin: Origin, openings: Openings
+) -> Kept:
+    """Complete the spec of a new or updated service with all that it omits of what was closed."""
+    if service and origin is Origin.EDIT:
+        return Kept(sent)
+    stored = view.spec(service) if service else None
+    predecessors = list(map_route_predecessors(view, sent).values())
+    # A guard covers all routes of a service.  So one that has other routes inherits none.
+    if stored and len(predecessors) < len(routes.routes_of(sent)):
+        predecessors = []
+    inherited = Inherited(predecessors, find_inherited_addresses(view, sent))
+    closed = keep_access(stored, sent, openings, inherited)
+    if service:
+        spec, warnings = keep_manual_settings(view, service, closed, origin)
+    else:
+        spec, warnings = _inherit_copies(view, closed)
+    return Kept(spec, [*describe_kept_access(sent, closed), *warnings])
+
+
+def keep_closed_in_rollback(view: View, target: ServiceSpec) -> Kept:
+    """Complete a spec that the rollback of a stack restores, so that it opens nothing."""
+    service = view.service_named(target.name)
+    predecessors = list(map_route_predecessors(view, target).values())
+    inherited = Inherited(predecessors, find_inherited_addresses(view, target))
+    spec = restore_access(view.spec(service) if service else None, target, inherited)
+    return Kept(spec, list(describe_kept_access(target, spec)))
+
+
+def keep_manual_settings(view: View, service: Service, sent: ServiceSpec, origin: Origin) -> Kept:
+    """Add the settings that were made by hand.
+
+    Of an unknown origin, these may be from an earlier file.  So the settings that protect nothing
+    are not kept then.
+    """
+    stored = view.spec(service)
+    labels = [label for label in list_manual_settings(view, service) if label not in sent.labels]
+    if origin is Origin.UNKNOWN:
+        labels = [label for label in labels if not label.startswith((FOLLOW_IMAGE, MOVE_AFTER))]
+    if routes.FORWARD_AUTH not in sent.labels:
+        labels = [label for label in labels if label != routes.FORWARD_AUTH_HEADERS]
+    if not labels:
+        return Kept(sent)
+    spec = _add_copies(stored, sent, labels)
+    if origin is Origin.UNKNOWN:
+        return Kept(spec, [_describe_omitted_settings(spec, labels)])
+    return Kept(spec, [describe_kept_settings(spec.name, labels)])
+
+
+def _inherit_copies(view: View, sent: ServiceSpec) -> Kept:
+    """Give a new service the backups and the mirror that a removed one has made of its volumes."""
+    is_owner_of_home = sent.labels.get(SHARED_HOME, sent.name) == sent.name
+    if not is_owner_of_home or explain_obstacle(sent) or is_one_off(sent.labels):
+        return Kept(sent)
+    for former in find_data_predecessors(view, sent):
+        if former.labels.get(SHARED_HOME, former.name) != former.name:
+            continue  # only the owner of a home has such settings
+        own_labels = strip_protection(former.labels)
+        has_copies = own_labels.get(BACKUP) or own_labels.get(MIRROR)
+        labels = [
+            label
+            for label in own_labels
+            if label.startswith(COPY_SETTINGS) and label not in sent.labels
+        ]
+        if not (has_copies and labels):
+            break
+        spec = _add_copies(former, sent, labels)
+        return Kept(spec, [_describe_omitted_settings(spec, labels)])
+    return Kept(sent)
+
+
+def _add_copies(former: ServiceSpec, sent: ServiceSpec, labels: Sequence[str]) -> ServiceSpec:
+    """Return the spec with these labels of `former`, and with the home that copies need."""
+    spec = add_labels(sent, {label: former.labels[label] for label in labels})
+    needs_home = any(spec.labels[label] for label in labels if label in (BACKUP, MIRROR))
+    if not needs_home or STICKY in spec.labels or is_compose(spec):
+        return spec
+    has_shared_home = former.labels.get(SHARED_HOME) == former.name
+    return put_at_home(spec, spec.name if has_shared_home else "")
+
+
+def _describe_omitted_settings(spec: ServiceSpec, labels: Sequence[str]) -> str:
+    names = ", ".join(sorted(labels))
+    step = NextStep("to end that, give each label an empty value under deploy.labels")
+    return str(Advice(f"{spec.name} keeps {names}, which this deployment omits", [step]))
+
+
+# ---- a stack's protection, its volumes and its homes
 
 
 def find_protected_stack(view: View, stored: ServiceSpec | None, sent: ServiceSpec) -> str:

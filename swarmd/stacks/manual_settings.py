@@ -1,8 +1,8 @@
 """Decides which settings that were made by hand survive a deployment.
 
 A deployment does not remove such a setting if its files have never had it. This rule covers the
-settings that protect a service or its data, and the following of a tag. `Service.file_settings`
-records which of these settings the deployed files have had.
+copies of a service's data, some options of routes, and the following of a tag. `Service.file_settings`
+records which of these settings the deployed files have had.  Only swarmd's clients report that.
 """
 
 from collections.abc import Mapping
@@ -10,7 +10,6 @@ from collections.abc import Mapping
 from swarmd.model import settings
 from swarmd.model.features import PROJECTS_LEVEL
 from swarmd.model.names import NAMESPACE_LABEL
-from swarmd.model.routing import routes
 from swarmd.model.service import Service
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.storage.protection import strip_protection
@@ -18,16 +17,10 @@ from swarmd.stacks.content import changed_in, revisions
 from swarmd.store.entry import level_of
 from swarmd.store.view import View
 
-#: The prefixes of the labels that restrict access to a route.
-_ACCESS_PREFIXES = (routes.ALLOW, routes.AUTH, routes.FORWARD_AUTH, routes.RATE)
 
-
-def _list_covered(labels: Mapping[str, str]) -> set[str]:
-    return {
-        label
-        for label in labels
-        if label.startswith((*settings.OPERATOR_SETTINGS, *_ACCESS_PREFIXES))
-    }
+def list_covered(labels: Mapping[str, str]) -> set[str]:
+    """Return those of the labels that this rule covers."""
+    return {label for label in labels if label.startswith(settings.OPERATOR_SETTINGS)}
 
 
 def find_deployed_spec(view: View, spec: ServiceSpec) -> ServiceSpec | None:
@@ -44,7 +37,7 @@ def _list_file_settings(view: View, service: Service) -> set[str]:
     if service.file_settings is not None:
         return set(service.file_settings)
     deployed = find_deployed_spec(view, view.spec(service))
-    return _list_covered(deployed.labels) if deployed else set()
+    return list_covered(deployed.labels) if deployed else set()
 
 
 def list_manual_settings(view: View, service: Service) -> list[str]:
@@ -52,24 +45,10 @@ def list_manual_settings(view: View, service: Service) -> list[str]:
 
     There are none while a manager is too old to store `Service.file_settings`.
     """
-    labels = _list_covered(strip_protection(view.spec(service).labels))
+    labels = list_covered(strip_protection(view.spec(service).labels))
     if not labels or level_of(view.cluster) < PROJECTS_LEVEL:
         return []
     return sorted(labels - _list_file_settings(view, service))
-
-
-def find_kept_settings(view: View, service: Service, sent: ServiceSpec) -> dict[str, str]:
-    """Return the labels to add to the spec that a deployment sent.
-
-    The labels that restrict access to routes are kept only if that spec still has a route.
-    """
-    stored = view.spec(service).labels
-    has_routes = bool(routes.routes_of(sent))
-    return {
-        label: stored[label]
-        for label in list_manual_settings(view, service)
-        if label not in sent.labels and (has_routes or not label.startswith(_ACCESS_PREFIXES))
-    }
 
 
 def track_file_settings(
@@ -77,7 +56,7 @@ def track_file_settings(
 ) -> tuple[str, ...] | None:
     """Return `Service.file_settings` after an update. `file_labels` is None if no file was used."""
     if file_labels is not None and level_of(view.cluster) >= PROJECTS_LEVEL:
-        return tuple(sorted(_list_file_settings(view, service) | _list_covered(file_labels)))
+        return tuple(sorted(_list_file_settings(view, service) | list_covered(file_labels)))
     if not service.file_settings:
         return service.file_settings
     added = new.labels.keys() - view.spec(service).labels.keys()

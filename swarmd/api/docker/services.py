@@ -22,14 +22,14 @@ from swarmd.api.message import Request, Response
 from swarmd.api.read import Filters, read_filters, read_json, read_object_version
 from swarmd.api.writes import payload_refs as decide_payload_refs
 from swarmd.api.writes import service as decide_service
-from swarmd.api.writes._deployments import ServiceDeployment, is_deployment
+from swarmd.api.writes._deployments import list_deployment_risks, read_origin
 from swarmd.api.writes.following import check_followable, describe_retry, show_following
 from swarmd.api.writes.levels import check_level
 from swarmd.api.writes.quota import with_default_limits
-from swarmd.api.writes.route_guards import check_guards_are_kept, check_traefik_guards
+from swarmd.api.writes.route_guards import check_guards_are_kept, check_sent_guards
 from swarmd.dispatcher.control.jobs import is_before_its_first_run
 from swarmd.dispatcher.control.kept_settings import (
-    describe_kept_data_settings,
+    describe_kept_in_rollback,
     keep_project_home,
     restore_version,
 )
@@ -47,10 +47,12 @@ from swarmd.dispatcher.scheduler.holders import must_stay_apart
 from swarmd.errors import InvalidArgumentError, NotPermittedError, UnclassifiedError
 from swarmd.lib.memo import Memo
 from swarmd.model.containers.task_api import socket_warning
+from swarmd.model.deployment.project import is_compose
 from swarmd.model.features import DEPLOYMENTS_LEVEL
 from swarmd.model.names import NAMESPACE_LABEL, invented_name, short_image
-from swarmd.model.routing.route_guards import describe_openings, list_guard_warnings
-from swarmd.model.routing.routes import HTTP_PORT, HTTPS_PORT, ROUTE, with_traefik
+from swarmd.model.routing.kept_access import Openings, describe_kept_access, take_openings
+from swarmd.model.routing.route_guards import NO_GUARD, describe_openings, list_guard_warnings
+from swarmd.model.routing.routes import AUTH, HTTP_PORT, HTTPS_PORT, ROUTE, with_traefik
 from swarmd.model.scheduling.autoscale import policy_of, scaled
 from swarmd.model.scheduling.schedule import is_scheduled, schedule_of
 from swarmd.model.service import Service, StoredSpec
@@ -64,10 +66,18 @@ from swarmd.model.validation.pitfalls import pitfalls
 from swarmd.model.validation.spec_size import body_problem, size_problem
 from swarmd.model.validation.validate import check_service, normalised
 from swarmd.routes.auth_services import describe_auth_problem
+from swarmd.routes.secrets import find_secret
 from swarmd.stacks.convergence import judge_convergence
 from swarmd.stacks.docker_socket import list_socket_warnings, with_docker_socket
 from swarmd.stacks.former_images import ImageReturn, judge_image_return
-from swarmd.stacks.kept_protection import KEPT_LABELS, Kept, find_protected_stack, keep_protection
+from swarmd.stacks.kept_protection import (
+    KEPT_LABELS,
+    Kept,
+    Origin,
+    find_protected_stack,
+    keep_omitted,
+    keep_protection,
+)
 from swarmd.stacks.sources import describe_bypass
 from swarmd.stacks.unchanged_files import describe_unchanged_files
 from swarmd.store.find import find_service
@@ -100,16 +110,18 @@ async def create(call: Call) -> Response:
     """Create a service (201).  Its id derives from the request id, so a retry is safe."""
     request = call.request
     sent = with_default_limits(call.view, _read_spec(request))
-    spec, kept_warnings = _keep_protection(call, None, _apply_caller_rights(call, sent))
-    # The check needs a name.  The final one is chosen in the write, where all other names are
-    # known.
-    invented = invented_name(call.request_id, 0)
-    _check_spec(msgspec.structs.replace(spec, name=spec.name or invented))
+    protected, kept_warnings = _keep_protection(call, None, _apply_caller_rights(call, sent))
+    spec, omissions = _complete_and_check(call, None, protected, Origin.UNKNOWN)
     # This is set if the spec returns to an older image, whose data a newer one may have migrated.
     image_return = judge_image_return(call.view, None, spec)
-    await call.write(decide_service.create(call.request_id, spec, _registry_auth(request)))
+    file_labels = protected.labels if omissions else None
+    await call.write(
+        decide_service.create(
+            call.request_id, spec, _registry_auth(request), file_labels=file_labels
+        )
+    )
     identity = decide_service.service_id(call.request_id)
-    warnings = [*pitfalls(spec), *_describe_first_run(call, identity), *kept_warnings]
+    warnings = [*pitfalls(spec), *_describe_first_run(call, identity), *kept_warnings, *omissions]
     warnings += describe_copies(call.view, None, spec)
     warnings += _list_socket_warnings(call, None, spec)
     warnings += _list_limitations(call.view, None, spec)
@@ -174,6 +186,45 @@ def _keep_protection(call: Call, stored: ServiceSpec | None, sent: ServiceSpec) 
     if not (stack and call.rights.sees(stack)):
         return Kept(sent)
     return keep_protection(call.view, stack, stored, sent)
+
+
+def _complete_and_check(
+    call: Call, service: Service | None, sent: ServiceSpec, origin: Origin
+) -> Kept:
+    """Return the spec with the guards, addresses and settings that it keeps.  Raises SwarmError."""
+    view = call.view
+    stored = view.spec(service) if service else None
+    sent, openings = _take_openings(call, stored, with_traefik(sent, view.cluster))
+    stack = sent.labels.get(NAMESPACE_LABEL)
+    if stack and not call.rights.sees(stack):  # the write refuses it, and nothing may be revealed
+        _check_spec(call, sent, stored)
+        return Kept(sent)
+    spec, warnings = keep_omitted(view, service, sent, origin, openings)
+    try:
+        _check_spec(call, spec, stored)
+    except InvalidArgumentError as error:
+        if not warnings:
+            raise
+        _check_spec(call, sent, stored)  # an error of the sent spec itself comes first
+        raise InvalidArgumentError(". ".join((str(error), *warnings))) from error
+    if origin is not Origin.EDIT:
+        check_guards_are_kept(view, stored, spec, openings)
+    if service and origin is Origin.FILES and is_compose(spec):
+        # The plan of `swarmd up` lists the manual settings itself.
+        warnings = list(describe_kept_access(sent, spec))
+    return Kept(spec, warnings)
+
+
+def _take_openings(
+    call: Call, stored: ServiceSpec | None, sent: ServiceSpec
+) -> tuple[ServiceSpec, Openings]:
+    stack = sent.labels.get(NAMESPACE_LABEL, "")
+    has_secret = sent.labels.get(AUTH) == NO_GUARD and (
+        (stored is not None and stored.labels.get(AUTH) == NO_GUARD)
+        or find_secret(call.view, stack, NO_GUARD) is not None
+    )
+    open_ports = call.request.query.get("openPorts", "")
+    return take_openings(sent, open_ports, has_secret_named_none=has_secret)
 
 
 def _list_socket_warnings(call: Call, old: ServiceSpec | None, new: ServiceSpec) -> list[str]:
@@ -311,9 +362,7 @@ async def update(call: Call) -> Response:
     version = read_object_version(request, "service")
     spec = _apply_caller_rights(call, with_default_limits(call.view, _read_spec(request)))
     is_rollback = _is_rollback(request)
-    auth_from = request.query.get("registryAuthFrom", "") or "spec"
-    if auth_from not in ("spec", "previous-spec"):
-        raise UnclassifiedError("unsupported registryAuthFrom value")
+    auth_from = _read_auth_source(request)
     view = call.view
     service = view.service_named(spec.name)
     if service and not sees(call.rights, "service", view.spec(service)):
@@ -329,10 +378,14 @@ async def update(call: Call) -> Response:
     replaces_tasks = not is_rollback and stored and stored.task_template != spec.task_template
     if stored and replaces_tasks:
         spec = keep_project_home(stored, spec)
-    deployment = (
-        ServiceDeployment(view, service, spec) if service and is_deployment(request) else None
-    )
-    spec = _check_update(spec, stored, deployment, is_rollback=is_rollback)
+    origin = read_origin(request)
+    is_deployment = origin is Origin.FILES
+    file_labels = spec.labels if is_deployment else None
+    if not is_rollback:
+        spec, omissions = _complete_and_check(call, service, spec, origin)
+        kept_warnings = [*kept_warnings, *omissions]
+    elif not size_problem(spec):  # the client sends the current spec, which may predate the limits
+        check_service(spec, stored)
     warnings = (
         _describe_untried_previous(view, service)
         if is_rollback
@@ -343,15 +396,12 @@ async def update(call: Call) -> Response:
     if service and rollback_target:
         new = restore_version(view, service, rollback_target, is_manual=True).spec
         warnings += list_data_warnings(view, service, rollback_target)
-        warnings += describe_kept_data_settings(rollback_target.spec, new)
+        warnings += describe_kept_in_rollback(rollback_target.spec, new)
         warnings += describe_unchanged_files(view, view.spec(service), new)
     image_return = judge_image_return(view, service, spec) if replaces_tasks else None
     if image_return:
         warnings.append(image_return.warning)
     if stored:
-        if deployment:
-            check_guards_are_kept(view, stored, new)
-            warnings += deployment.describe_kept()
         warnings += _describe_change(call, view, service, stored, new)
     reference = request.params["id"]
     decide = (
@@ -363,30 +413,22 @@ async def update(call: Call) -> Response:
             spec,
             _registry_auth(request),
             auth_from=auth_from,
-            file_labels=deployment.sent.labels if deployment else None,
+            file_labels=file_labels,
         )
     )
     await call.write(decide)
     warnings += _describe_missing_run(call, service)
-    risks = {"Risks": [*deployment.list_risks(), *_list_risks(image_return)]} if deployment else {}
-    return respond.json({"Warnings": warnings or None, **risks})
+    if not (stored and is_deployment):
+        return respond.json({"Warnings": warnings or None})
+    risks = [*list_deployment_risks(view, stored, new), *_list_risks(image_return)]
+    return respond.json({"Warnings": warnings or None, "Risks": risks})
 
 
-def _check_update(
-    spec: ServiceSpec,
-    stored: ServiceSpec | None,
-    deployment: ServiceDeployment | None,
-    *,
-    is_rollback: bool,
-) -> ServiceSpec:
-    """Check the spec of an update, and return it with the settings that a deployment keeps."""
-    if deployment and not is_rollback:
-        return deployment.complete(_check_spec)
-    if not is_rollback:
-        _check_spec(spec, stored)
-    elif not size_problem(spec):  # the client sends the current spec, which may predate the limits
-        check_service(spec, stored)
-    return spec
+def _read_auth_source(request: Request) -> str:
+    auth_from = request.query.get("registryAuthFrom", "") or "spec"
+    if auth_from not in ("spec", "previous-spec"):
+        raise UnclassifiedError("unsupported registryAuthFrom value")
+    return auth_from
 
 
 def _list_risks(image_return: ImageReturn | None) -> list[str]:
@@ -443,11 +485,10 @@ async def roll_back(call: Call) -> Response:
     version = read_object_version(call.request, "service")
     service = find_service(call.view, call.request.params["id"])
     good_version = last_good(call.view, service)
-    warnings = describe_openings(call.view.spec(service), good_version.spec) if good_version else []
-    warnings += list_data_warnings(call.view, service, good_version)
+    warnings = list(list_data_warnings(call.view, service, good_version))
     if good_version:
         restored = restore_version(call.view, service, good_version, is_manual=True).spec
-        warnings += describe_kept_data_settings(good_version.spec, restored)
+        warnings += describe_kept_in_rollback(good_version.spec, restored)
         warnings += describe_lost_protection(call.view.spec(service), restored)
         warnings += describe_displaced_routes(call.view, restored)
         warnings += describe_unchanged_files(call.view, call.view.spec(service), restored)
@@ -550,12 +591,16 @@ def _read_spec(request: Request) -> ServiceSpec:
     return read_json(request, read, None) or read(b"{}")
 
 
-def _check_spec(spec: ServiceSpec, stored: ServiceSpec | None = None) -> None:
+def _check_spec(call: Call, spec: ServiceSpec, stored: ServiceSpec | None) -> None:
+    if not spec.name and "id" not in call.request.params:
+        # The check needs a name.  The final one is chosen in the write, where all other names are
+        # known.
+        spec = msgspec.structs.replace(spec, name=invented_name(call.request_id, 0))
     check_service(spec, stored)
     decide_payload_refs.check_form(spec)
     check_followable(spec)
     check_templates(spec)
-    check_traefik_guards(stored, spec)
+    check_sent_guards(stored, spec)
 
 
 def _registry_auth(request: Request) -> str:

@@ -11,7 +11,7 @@ from swarmd.api.cluster import Call, CallHandler
 from swarmd.api.message import Response
 from swarmd.api.read import read_object_version
 from swarmd.api.writes.steering import VERBS, start_server, steer
-from swarmd.dispatcher.control.kept_settings import describe_kept_data_settings, restore_version
+from swarmd.dispatcher.control.kept_settings import describe_kept_in_rollback, restore_version
 from swarmd.dispatcher.control.migrations import list_data_warnings
 from swarmd.dispatcher.control.versions import way_back
 from swarmd.model.service import Service
@@ -28,7 +28,7 @@ def _list_abort_warnings(view: View, service: Service) -> list[str]:
     restored = restore_version(view, service, rollback_target, is_manual=False).spec
     return [
         *list_data_warnings(view, service, rollback_target),
-        *describe_kept_data_settings(rollback_target.spec, restored),
+        *describe_kept_in_rollback(rollback_target.spec, restored),
         *describe_lost_protection(view.spec(service), restored),
         *describe_unchanged_files(view, view.spec(service), restored),
     ]

@@ -23,7 +23,7 @@ following                   checks and shows the services that follow an image's
 route_options               refuses options of routes that could not take effect
 _stored_files               keeps the console from deploying files of a caller who lacks grants
 _protection                 begins, changes or ends a stack's protection, and gives its data homes
-_deployments                keeps manual settings when an update comes from a stack's files
+_deployments                tells where a client's spec comes from, and the risks of a deployment
 route_guards                refuses what would leave a route open by mistake
 traefik                     updates services when the swarm begins or ceases to read Traefik's labels
 rollback                    returns a whole stack to one of its revisions

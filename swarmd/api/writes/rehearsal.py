@@ -10,6 +10,7 @@ import msgspec
 
 from swarmd.api.cluster import Decide
 from swarmd.api.writes import network, payload_refs, service
+from swarmd.api.writes.route_guards import check_sent_guards
 from swarmd.compose import StackSpecs
 from swarmd.dispatcher.control.draft import Draft
 from swarmd.engine.version import NEWEST_API
@@ -17,6 +18,7 @@ from swarmd.errors import InvalidArgumentError, SwarmError
 from swarmd.model.cluster import Cluster, ClusterSpec, JoinSecrets
 from swarmd.model.ids import ClusterID, RequestID
 from swarmd.model.names import PREDEFINED_NETWORKS
+from swarmd.model.routing.kept_access import take_openings
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.validation.spec_size import body_problem
 from swarmd.model.validation.validate import check_service, normalised
@@ -73,8 +75,9 @@ def _decide_service(body: Mapping[str, object]) -> Decide:
     encoded = json.dumps(body).encode()
     if problem := body_problem(encoded):
         raise InvalidArgumentError(problem)
-    spec = normalised(decode_spec(encoded, NEWEST_API))
+    spec, _ = take_openings(normalised(decode_spec(encoded, NEWEST_API)))
     check_service(spec)
+    check_sent_guards(None, spec)
     check_templates(spec)
     replace = msgspec.structs.replace
     template = spec.task_template

@@ -45,13 +45,12 @@ from swarmd.model.payload import (
     payload_references,
     with_ids,
 )
-from swarmd.model.routing.route_guards import describe_openings
 from swarmd.model.routing.routes import with_traefik
 from swarmd.model.sameness import is_same_work
 from swarmd.model.scheduling.autoscale import policy_of
 from swarmd.model.scheduling.schedule import is_scheduled
 from swarmd.model.service import Order, Service, StoredSpec
-from swarmd.model.settings import CANARY, describe_kept_settings, is_sticky
+from swarmd.model.settings import CANARY, is_sticky
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.storage.homes import describe_lost_protection
 from swarmd.model.storage.migration import explain_empty_start
@@ -60,7 +59,7 @@ from swarmd.model.storage.volumes import PROTECTED, home_slot
 from swarmd.ports import Timestamp
 from swarmd.stacks.content import Key, live, members, written_since
 from swarmd.stacks.guard import list_restored
-from swarmd.stacks.manual_settings import find_kept_settings
+from swarmd.stacks.kept_protection import Origin, keep_closed_in_rollback, keep_manual_settings
 from swarmd.stacks.protection import find_protection, list_last_specs
 from swarmd.stacks.unchanged_files import describe_unchanged_files
 from swarmd.stacks.uploads import find_mounted, is_upload
@@ -324,21 +323,14 @@ class RollbackDecision:
             for ref in payload_references(template.container_spec)
         }
         spec = with_ids(replace(spec, task_template=replace(template, networks=networks)), ids)
+        spec, warnings = keep_closed_in_rollback(self._view, spec)
+        self.warnings += warnings
         if service and is_compose(spec) and not self._is_automatic:
-            spec = self._keep_manual_settings(service, spec)
+            spec, warnings = keep_manual_settings(self._view, service, spec, Origin.FILES)
+            self.warnings += warnings
         # The revision may be older than the stack's quota, and lack the limits that the quota
         # requires. An automatic rollback is exempt from the quota.
         return spec if self._is_automatic else with_default_limits(self._view, spec)
-
-    def _keep_manual_settings(self, service: Service, spec: ServiceSpec) -> ServiceSpec:
-        """Keep the settings that were made by hand, as a deployment does.
-
-        Otherwise a rollback could open a route or end a backup.
-        """
-        if not (manual_settings := find_kept_settings(self._view, service, spec)):
-            return spec
-        self.warnings.append(describe_kept_settings(service.name, manual_settings))
-        return replace(spec, labels={**spec.labels, **manual_settings})
 
     def _find_network_id(self, name: str) -> str:
         identity = name if name in SERVICE_NETWORKS else self._view.id_by_name(Kind.NETWORK, name)
@@ -408,9 +400,6 @@ class RollbackDecision:
         if current is None or current.image != spec.image:
             self.images.append(spec.image)
         if current is not None:
-            self.warnings += [
-                f"service {member.name}: {text}" for text in describe_openings(current, spec)
-            ]
             self.warnings += describe_lost_protection(current, spec)
             if not self._is_automatic:
                 self._file_warnings += describe_unchanged_files(self._before, current, spec)

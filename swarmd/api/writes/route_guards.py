@@ -4,18 +4,23 @@ A route sends HTTP requests for a host name to a service. A guard is a label, or
 middlewares, that restricts who may use the route, for example by a password.
 """
 
+from collections.abc import Collection
+
 from swarmd.errors import InvalidArgumentError
 from swarmd.lib.advice import NextStep
+from swarmd.model.routing import routes
+from swarmd.model.routing.kept_access import Openings, find_omitted_guards
 from swarmd.model.routing.route_guards import (
+    GUARDS,
+    OPEN_VALUES,
     describe_dropped_guard,
     describe_ineffective_guards,
+    find_bypasses,
+    find_lost_middlewares,
     list_dropped_guards,
-    list_guarding_middlewares,
-    list_lost_guards,
-    list_lost_middlewares,
 )
 from swarmd.model.spec import ServiceSpec
-from swarmd.stacks.manual_settings import find_deployed_spec
+from swarmd.stacks.predecessors import map_route_predecessors
 from swarmd.store.view import View
 
 
@@ -33,11 +38,17 @@ def check_guards_take_effect(old: ServiceSpec | None, new: ServiceSpec) -> None:
             )
 
 
-def check_traefik_guards(old: ServiceSpec | None, new: ServiceSpec) -> None:
-    """Raise InvalidArgumentError if a route would newly lack a guard that Traefik's labels set.
+def check_sent_guards(old: ServiceSpec | None, new: ServiceSpec) -> None:
+    """Raise InvalidArgumentError if a guard is newly empty, bypassed or dropped from Traefik's labels.
 
     Only specs from clients are checked, because a rollback restores what was accepted once.
     """
+    _check_empty_guards(old, new)
+    bypasses = find_bypasses(new)
+    stored_bypasses = find_bypasses(old) if old and bypasses else {}
+    for port, problem in bypasses.items():
+        if port not in stored_bypasses:
+            raise InvalidArgumentError(problem)
     dropped = list_dropped_guards(new)
     already_dropped = set(list_dropped_guards(old)) if old and dropped else set()
     for address, guard in dropped:
@@ -45,25 +56,54 @@ def check_traefik_guards(old: ServiceSpec | None, new: ServiceSpec) -> None:
             raise InvalidArgumentError(describe_dropped_guard(new, address, guard))
 
 
-def check_guards_are_kept(view: View, old: ServiceSpec, new: ServiceSpec) -> None:
-    """Raise InvalidArgumentError if a deployment would remove a guard that was set by hand."""
-    labels = list_lost_guards(old, new)
-    middlewares = list_lost_middlewares(old, new)
-    if not (labels or middlewares):
-        return
-    deployed = find_deployed_spec(view, old)
-    problem = f"the routes of {new.name} would lose a guard that no recent deployment has set"
-    for label in labels:
-        if not (deployed and label in deployed.labels) or label in list_lost_guards(old, deployed):
-            removal = ("swarmd", "service", "update", "--label-rm", label, new.name)
-            raise InvalidArgumentError(problem).with_steps(
-                NextStep(f'add `{label}: "{old.labels[label]}"` to deploy.labels'),
-                NextStep("do without that guard", removal, "the routes lose it at once"),
-            )
-    from_files = list_guarding_middlewares(deployed) if deployed else set()
-    for name in middlewares:
-        if not (deployed and name in from_files) or name in list_lost_middlewares(old, deployed):
+def _check_empty_guards(old: ServiceSpec | None, new: ServiceSpec) -> None:
+    for label in GUARDS:
+        if new.labels.get(label) == "" and not (old and old.labels.get(label) == ""):
             raise InvalidArgumentError(
-                f"{problem}: add the middleware {name:.80} to its router in deploy.labels. To do "
-                "without that guard, first remove it from the router with `swarmd service update`"
+                f"label {label} is empty, which would admit everybody: give it a value, or set "
+                f'its variable. To do without that guard, write "{OPEN_VALUES[label]}"'
             )
+
+
+def check_guards_are_kept(
+    view: View, old: ServiceSpec | None, new: ServiceSpec, openings: Openings
+) -> None:
+    """Raise InvalidArgumentError if a deployment omits a guard that could not be put back.
+
+    That is a middleware of Traefik, or the guard of a route that joins a service with other routes.
+    """
+    for route, former in map_route_predecessors(view, new).items():
+        omitted = find_omitted_guards(former, new, openings)
+        for label in filter(omitted.get, GUARDS):
+            raise InvalidArgumentError(
+                f"{new.name} gets the route {route.address} of {former.name}, but not its guard"
+            ).with_steps(
+                NextStep(
+                    f'to guard all its routes, add `{label}: "{omitted[label]}"` to deploy.labels'
+                ),
+                _advise_opening(label),
+            )
+        _check_middlewares(former, new, openings.guards)
+    if old:
+        _check_middlewares(old, new, openings.guards)
+
+
+def _check_middlewares(old: ServiceSpec, new: ServiceSpec, opened: Collection[str]) -> None:
+    """A middleware of an unknown kind gives way to any explicit guard."""
+    explicit = {*opened, *filter(new.labels.get, GUARDS)}
+    for name, kind in find_lost_middlewares(old, new).items():
+        is_known = kind in GUARDS
+        is_replaced = kind in explicit if is_known else bool(explicit)
+        if not is_replaced:
+            raise InvalidArgumentError(
+                f"the routes of {new.name} would lose a guard that the deployment omits"
+            ).with_steps(
+                NextStep(
+                    f"to keep it, add the middleware {name:.80} to its router in deploy.labels"
+                ),
+                _advise_opening(kind if is_known else routes.AUTH),
+            )
+
+
+def _advise_opening(label: str) -> NextStep:
+    return NextStep(f'to do without it, add `{label}: "{OPEN_VALUES[label]}"` to deploy.labels')

@@ -56,6 +56,7 @@ from swarmd.model.features import (
     PAYLOADS_LEVEL,
     PLACEMENT_LEVEL,
     PROBES_LEVEL,
+    PROJECTS_LEVEL,
     RUNS_LEVEL,
     SCALING_LEVEL,
     SECRET_VARIABLES_LEVEL,
@@ -80,7 +81,7 @@ from swarmd.model.storage.operation import describe_incoming_mount
 from swarmd.model.storage.volumes import REPLICA_SUFFIX, SHARED_HOME
 from swarmd.model.validation.needed_level import has_secret_variables
 from swarmd.ports import Timestamp
-from swarmd.stacks.manual_settings import track_file_settings
+from swarmd.stacks.manual_settings import list_covered, track_file_settings
 from swarmd.store.entry import Change, Delete, Kind, PutService, PutSpec, level_of
 from swarmd.store.find import check_new, find_network, find_service
 from swarmd.store.sequencer import check_version
@@ -95,8 +96,17 @@ def service_id(request_id: RequestID) -> ServiceID:
     return ServiceID(id_from("service", request_id))
 
 
-def create(request_id: RequestID, spec: ServiceSpec, registry_auth: str) -> Decide:
-    """Return the write that creates a service.  An empty name is replaced by a generated one."""
+def create(
+    request_id: RequestID,
+    spec: ServiceSpec,
+    registry_auth: str,
+    *,
+    file_labels: Mapping[str, str] | None = None,
+) -> Decide:
+    """Return the write that creates a service.  An empty name is replaced by a generated one.
+
+    `file_labels` are as for `update`.  They are needed if the spec has settings that its files lack.
+    """
 
     def decide(view: View, now: Timestamp) -> Sequence[Change]:
         if spec.mode.kind.is_job:
@@ -124,6 +134,9 @@ def create(request_id: RequestID, spec: ServiceSpec, registry_auth: str) -> Deci
             declined=chosen.declined,
             job=first_run(spec, now),
         )
+        if file_labels is not None and level_of(view.cluster) >= PROJECTS_LEVEL:
+            file_settings = tuple(sorted(list_covered(file_labels)))
+            service = msgspec.structs.replace(service, file_settings=file_settings)
         return [PutSpec(record=stored), PutService(record=service)]
 
     return decide

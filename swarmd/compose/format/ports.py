@@ -20,7 +20,7 @@ from swarmd.compose.notes import Severity
 from swarmd.compose.reading.document import Json, Place
 from swarmd.errors import InvalidArgumentError
 from swarmd.model.names import PROTOCOLS
-from swarmd.model.networking.port_addresses import normal_address, split_short
+from swarmd.model.networking.port_addresses import ALL_ADDRESSES, normal_address, split_short
 
 _SHORT = re.compile(
     r"(?:(?P<published>\[[^\]]*\]|[^:]*):)?(?P<target>[^:/]*)(?:/(?P<protocol>[^/]*))?"
@@ -133,8 +133,10 @@ def _mode(value: Json, at: Place) -> Json:
 
 
 def _host_ip(value: Json, at: Place) -> str | None:
+    """`0.0.0.0` is kept apart from no address, because only it opens a port that is limited."""
+    text = shapes.text(value, at)
     try:
-        return normal_address(shapes.text(value, at)) or None
+        return (normal_address(text) or ALL_ADDRESSES) if text else None
     except InvalidArgumentError as error:
         raise at.refusal(str(error)) from error
 

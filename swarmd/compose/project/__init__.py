@@ -48,9 +48,10 @@ These modules deal with a take-over:
     inheritance      decides what a service keeps of Compose's container, such as its host name
 
 These modules deal with the other settings of services:
-    tasks         sets the replicas, the node and the labels of services
-    rollout       adds the labels that make updates safe
-    reservations  leaves out the reservations that no node could fit
-    hosts         warns of services that depend on their host, but may run on any node
-    departures    lists where tasks will not behave as Compose's containers do
+    tasks            sets the replicas, the node and the labels of services
+    rollout          adds the labels that make updates safe
+    reservations     leaves out the reservations that no node could fit
+    hosts            warns of services that depend on their host, but may run on any node
+    departures       lists where tasks will not behave as Compose's containers do
+    unset_variables  refuses an unset variable that would blank a deployed value
 """

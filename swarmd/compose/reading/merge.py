@@ -24,6 +24,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import TypeAlias
 
 from swarmd.compose.reading.document import Json, Path
+from swarmd.model.networking.port_addresses import ALL_ADDRESSES
 
 Section: TypeAlias = Mapping[str, Json]
 _Key: TypeAlias = Callable[[Section], tuple[str | int, ...]]
@@ -125,7 +126,7 @@ def _identity(item: Json, key: str) -> str:
             return parts[0]
         return str(item)
     if key == "ports":
-        return str((item.get("host_ip"), item.get("target"), _identify_port(item)))
+        return str((_get_address(item), item.get("target"), _identify_port(item)))
     return str(item.get("target") or item.get("source") or item.get("subnet") or item)
 
 
@@ -185,8 +186,12 @@ def _by_identity(
     groups: dict[tuple[str | int, ...], dict[str, Json]] = {}
     for item in items:
         if isinstance(item, dict):
-            groups.setdefault(identity(item), {})[str(item.get("host_ip", ""))] = item
+            groups.setdefault(identity(item), {})[_get_address(item)] = item
     return groups
+
+
+def _get_address(port: Section) -> str:
+    return str(port.get("host_ip") or ALL_ADDRESSES)
 
 
 def _identify_port(entry: Section) -> tuple[str | int, ...]:

@@ -28,14 +28,13 @@ from swarmd.compose.project.inheritance import inherit
 from swarmd.compose.project.mounts import EMPTY_MOUNT
 from swarmd.compose.project.reservations import fit_reservations
 from swarmd.compose.project.risks import (
-    describe_unguarded,
     describe_unmounted,
     describe_unprotected,
-    has_routes,
 )
 from swarmd.compose.project.shared_networks import SharedNetworks, plan_shared_networks
 from swarmd.compose.project.tasks import check_data_nodes, choose_proxy_node
 from swarmd.compose.project.trees import find_roots
+from swarmd.compose.project.unset_variables import check_unset_variables
 from swarmd.compose.project.versions import name_checkout
 from swarmd.compose.reading.interpolate import UNSET_NOTE
 from swarmd.compose.selection import chosen, only
@@ -61,7 +60,6 @@ from swarmd.errors import PreconditionError
 from swarmd.model.deployment.project import Source
 from swarmd.model.deployment.rollout import PullPolicy
 from swarmd.model.names import NOT_BUILT, registry_of
-from swarmd.model.routing.routes import ROUTE
 from swarmd.model.settings import describe_kept_settings
 from swarmd.model.storage.volumes import SHARED_HOME
 
@@ -231,11 +229,11 @@ class Plan:
         yield from self.binds.warnings
         former_volumes = [item.former_volume for item in self.folders.items]
         yield from describe_unmounted(specs_before, specs_after.values(), former_volumes)
-        yield from describe_unprotected({**self.former_specs, **removed}, specs_after)
         orphans = {name: spec for name, spec in specs_after.items() if name not in names_in_files}
         added = {name: spec for name, spec in specs_after.items() if name not in specs_before}
+        heirs = [name for name, spec in added.items() if spec["Labels"].get(SHARED_HOME) == name]
+        yield from describe_unprotected({**self.former_specs, **removed}, specs_after, heirs)
         yield from describe_unprotected(orphans, added)
-        yield from describe_unguarded({**self.former_specs, **removed}, specs_after)
 
     def describe(self) -> Iterator[str]:
         """Yield the plan as lines for the user."""
@@ -282,12 +280,9 @@ class Plan:
 
     def _describe_kept_settings(self) -> Iterator[str]:
         for name, labels in sorted(self.deployed.manual_settings.items()):
-            if spec := self.specs.services.get(name):
-                kept = (label for label in labels if label not in spec["Labels"])
-                # The options of a route are mentioned only if the service has a route.
-                shown = [label for label in kept if has_routes(spec) or not label.startswith(ROUTE)]
-                if shown:
-                    yield describe_kept_settings(name, shown)
+            spec = self.specs.services.get(name)
+            if spec and (kept := [label for label in labels if label not in spec["Labels"]]):
+                yield describe_kept_settings(name, kept)
 
     def list_lookups(self) -> Mapping[str, str]:
         """Return the image reference to resolve to a digest, by service.
@@ -400,6 +395,8 @@ def plan_project(
         tasks = replace(tasks, stopped={**tasks.stopped, **stopped_adopters})
     data = _fit_reservations(data)
     specs = data.specs(data.files.loaded)
+    if not request.is_one_off:
+        check_unset_variables(as_read, specs, swarm.services)
     _check_data(facts, data, binds, specs, warn)
     check_generated(
         facts, specs, warn, is_take_over=take_over is not None, supplied=request.supplied_secrets
@@ -418,7 +415,7 @@ def plan_project(
         take_over=take_over,
         volumes=volumes,
         deployed=deployed,
-        former_specs=_find_former_protected(facts, data, specs),
+        former_specs=_find_former_protected(facts, data),
         shared=shared,
         warnings=warnings,
         binds=binds,
@@ -455,15 +452,12 @@ def _name_checkouts(take_over: TakeOver) -> dict[str, str]:
     }
 
 
-def _find_former_protected(
-    facts: Facts, data: DataPlan, specs: compose.StackSpecs
-) -> Mapping[str, api.ServiceSpec]:
+def _find_former_protected(facts: Facts, data: DataPlan) -> Mapping[str, api.ServiceSpec]:
     """Return the last specs of services that were removed and are now deployed again.
 
-    Only services with existing data or with routes count, because only these can lose a protection.
+    Only services with existing data count, because only these can lose a protection.
     """
     names = {group.owner for group in data.groups if group.node_id}
-    names |= {name for name, spec in specs.services.items() if has_routes(spec)}
     names -= data.swarm.services.keys()
     return facts.find_last_specs(data.stack, names) if names else {}
 

@@ -8,6 +8,8 @@ These settings describe the data, which a rollback of the spec leaves where it i
 rollback, of a service or of a stack, manual or automatic, passes the former specs through
 `keep_data_settings`.  `stacks.kept_protection` applies the same rules to the specs that clients
 send.
+
+A rollback also opens nothing that is closed; see `model.routing.kept_access`.
 """
 
 import posixpath
@@ -19,6 +21,7 @@ from swarmd.dispatcher.control.versions import next_version
 from swarmd.model.deployment.project import ADOPTED_LABEL, is_compose, read_adopted_paths
 from swarmd.model.features import STACK_PROTECTION_LEVEL
 from swarmd.model.names import NAMESPACE_LABEL
+from swarmd.model.routing.kept_access import describe_kept_access, restore_access
 from swarmd.model.service import Service, StoredSpec
 from swarmd.model.settings import BACKUP, CANARY, STICKY, is_one_off, is_sticky, move_after
 from swarmd.model.spec import ModeKind, Mount, ServiceSpec, UpdateConfig, UpdateOrder
@@ -87,23 +90,31 @@ def restore_version(view: View, service: Service, to: StoredSpec, *, is_manual: 
     version's spec must not change.
     """
     current = view.spec(service)
-    if _describe_data_settings(current) == _describe_data_settings(to.spec):
+    spec = restore_access(current, to.spec)
+    if _describe_data_settings(current) != _describe_data_settings(spec):
+        spec = _restore_data_settings(view, service, spec, is_manual=is_manual)
+    if spec == to.spec:
         return to
+    return replace(to, version=next_version(view, service), spec=spec)
+
+
+def _restore_data_settings(
+    view: View, service: Service, former: ServiceSpec, *, is_manual: bool
+) -> ServiceSpec:
+    current = view.spec(service)
     stack = current.labels.get(NAMESPACE_LABEL)
     members = map(view.spec, view.services_in(stack) if stack else ())
     specs = {spec.name: spec for spec in members if not is_one_off(spec.labels)}
     protection = {name: spec.labels for name, spec in specs.items() if spec.labels.get(PROTECTED)}
-    specs[service.name] = _stay_in_home(view, current, to.spec)
-    if stack and service.name in protection and NAMESPACE_LABEL not in to.spec.labels:
+    specs[service.name] = _stay_in_home(view, current, former)
+    if stack and service.name in protection and NAMESPACE_LABEL not in former.labels:
         specs[service.name] = add_labels(specs[service.name], {NAMESPACE_LABEL: stack})
     # While an older manager is in the swarm, a stack's deployment ends the protection, but only if
     # it succeeds.
     may_have_ended = level_of(view.cluster) < STACK_PROTECTION_LEVEL and not is_compose(current)
     is_failed_stack = may_have_ended and not is_manual
     restored = keep_data_settings(specs, [current], None if is_failed_stack else protection)
-    if restored[service.name] == to.spec:
-        return to
-    return replace(to, version=next_version(view, service), spec=restored[service.name])
+    return restored[service.name]
 
 
 def keep_project_home(current: ServiceSpec, spec: ServiceSpec) -> ServiceSpec:
@@ -166,8 +177,9 @@ def add_labels(spec: ServiceSpec, labels: Mapping[str, str]) -> ServiceSpec:
     return replace(spec, labels={**spec.labels, **labels})
 
 
-def describe_kept_data_settings(former: ServiceSpec, restored: ServiceSpec) -> Iterator[str]:
+def describe_kept_in_rollback(former: ServiceSpec, restored: ServiceSpec) -> Iterator[str]:
     """Yield how a rollback departs from the former spec, and how to undo that if it is unwanted."""
+    yield from describe_kept_access(former, restored)
     name = restored.name
     stack = restored.labels.get(NAMESPACE_LABEL, name)
     if is_protected(restored.labels):

@@ -61,7 +61,6 @@ from swarmd.lib.golang import duration_text
 from swarmd.model.features import GOOD_VERSIONS_LEVEL, IMAGES_LEVEL
 from swarmd.model.ids import NO_NODE, TaskID
 from swarmd.model.reason import Cause, Reason
-from swarmd.model.routing.route_guards import describe_openings
 from swarmd.model.sameness import is_equivalent
 from swarmd.model.service import (
     UPDATE_IN_PROGRESS,
@@ -347,9 +346,6 @@ class _Update:
                     view, service, target, now, message=message, is_manual=False
                 )
                 assert reverted.update_status is not None, "only a job has none"
-                if failure and (warnings := describe_openings(view.spec(service), target.spec)):
-                    cause = f"{failure.cause} (after the rollback, {'; '.join(warnings)})"
-                    failure = msgspec.structs.replace(failure, cause=cause)
                 with_failure = msgspec.structs.replace(reverted.update_status, failure=failure)
                 reverted = msgspec.structs.replace(reverted, update_status=with_failure)
                 return Step(

@@ -3,8 +3,10 @@
 Docker's ports have no field for them, so they are in the service label `swarmd.publish-on`:
 `127.0.0.1:5432,[::1]:5432,10.0.0.0/8:8000-8002/udp`.  `127.0.0.1::80` means the port to target 80
 whose number the swarm chooses.  A port that the label does not name answers on all addresses.
+A client may say that explicitly, as `0.0.0.0:5432`, but such an entry is not stored.
 """
 
+import contextlib
 import ipaddress
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -24,6 +26,9 @@ Addresses: TypeAlias = tuple[str, ...]
 #: A port as in Docker's API.  It may have one address under `HOST_IP`.
 _Json: TypeAlias = Mapping[str, Any]
 HOST_IP = "HostIP"
+#: Stands for all addresses of both families.
+ALL_ADDRESSES = "0.0.0.0"  # noqa: S104 - nothing is bound here
+LOOPBACK = "127.0.0.1"
 
 _SHORT_SYNTAX = re.compile(r"(.*):([^:\[\]]*:[^:\[\]]*)")
 _ENTRY = re.compile(
@@ -37,7 +42,7 @@ _MAX_PORT_ADDRESSES = 32
 _MAX_LABEL_ADDRESSES = 65536
 #: If an older leader has stored an invalid label unchecked, all ports of that service get these
 #: addresses.
-_FALLBACK_ADDRESSES = ("127.0.0.1",)
+_FALLBACK_ADDRESSES = (LOOPBACK,)
 
 
 class Key(NamedTuple):
@@ -130,6 +135,8 @@ def _parse_label(label: str) -> Mapping[Key, Addresses]:
     count = 0
     for entry in label.replace(",", " ").split():
         address, keys = _parse_entry(entry)
+        if not address:
+            raise InvalidArgumentError(f"{entry} limits nothing: remove it")
         for key in keys:
             count += 1
             addresses_by_port.setdefault(key, set()).add(address)
@@ -142,7 +149,9 @@ def _parse_label(label: str) -> Mapping[Key, Addresses]:
 
 
 def _parse_entry(entry: str) -> tuple[str, Iterator[Key]]:
-    if (match := _ENTRY.fullmatch(entry)) and (address := normal_address(match["address"])):
+    """Return the entry's address, which is empty for all addresses, and its ports."""
+    if match := _ENTRY.fullmatch(entry):
+        address = normal_address(match["address"])
         first = int(match["first"])
         last = int(match["last"] or first)
         if first <= last <= _LAST_PORT:
@@ -153,6 +162,29 @@ def _parse_entry(entry: str) -> tuple[str, Iterator[Key]]:
         f"{entry} is not one address and a published port: write 127.0.0.1:5432 or "
         "[::1]:8000-8002/udp"
     )
+
+
+def split_open_entries(label: str) -> tuple[str, set[Key]]:
+    """Return the label without its entries for all addresses, and the ports that those name.
+
+    An invalid entry stays in the label, for `check_addresses` to refuse.
+    """
+    limits: list[str] = []
+    open_ports: set[Key] = set()
+    count = 0
+    for entry in label.replace(",", " ").split():
+        try:
+            address, keys = _parse_entry(entry)
+        except InvalidArgumentError:
+            limits.append(entry)
+            continue
+        if address or count > _MAX_LABEL_ADDRESSES:
+            limits.append(entry)
+        else:
+            ports = set(keys)
+            count += len(ports)
+            open_ports |= ports
+    return ",".join(limits), open_ports
 
 
 def _look_up_addresses(labels: Mapping[str, str], keys: Iterable[Key]) -> dict[Key, Addresses]:
@@ -178,7 +210,17 @@ def _format_entries(ports: Iterable[tuple[str, Key]]) -> Iterator[str]:
             yield f"{bracketed(address)}{separator}{numbers}{protocol}"
 
 
+def format_entry(address: str, key: Key) -> str:
+    """Return the label's entry for one address of a port."""
+    return "".join(_format_entries([(address, key)]))
+
+
 # ---- for clients
+
+
+def format_open_ports(keys: Iterable[Key]) -> str:
+    """Return the entries which say that these ports are meant to answer on all addresses."""
+    return ",".join(_format_entries((ALL_ADDRESSES, key) for key in keys))
 
 
 def to_label(
@@ -270,44 +312,54 @@ def check_addresses(spec: "ServiceSpec", stored: "ServiceSpec | None") -> None:
         addresses_by_port = _parse_label(spec.labels.get(PUBLISH_ON, ""))
     except InvalidArgumentError as error:
         raise InvalidArgumentError(f"label {PUBLISH_ON}: {error}") from error
-    if addresses_by_port and (unknown := addresses_by_port.keys() - _all_ports(spec).keys()):
+    if addresses_by_port and (unknown := addresses_by_port.keys() - map_addresses(spec).keys()):
         raise InvalidArgumentError(
             f"label {PUBLISH_ON} names {min(unknown)}, which the service does not publish: give "
             "the published port, not the target"
         )
 
 
-def opened(old: "ServiceSpec", new: "ServiceSpec") -> list[str]:
-    """Return a warning if an update opens a port that was limited to some addresses.
+def find_omitted_addresses(old: "ServiceSpec", new: "ServiceSpec") -> dict[Key, Addresses]:
+    """Return the addresses that `old` has for those ports of `new` that have none.
 
-    `docker stack deploy` opens such ports.  If all ports to a target were limited, any open port to
-    that target gets the warning.  Otherwise the target was open already, and only a port that was
-    itself limited gets it.
+    A port with a new number gets the addresses of its target, if all ports to that were limited.
     """
     if PUBLISH_ON not in old.labels:
+        return {}
+    before = map_addresses(old)
+    before_by_target = _group_by_target(old)
+    omitted: dict[Key, Addresses] = {}
+    for target, ports in _group_by_target(new).items():
+        siblings = list(before_by_target.get(target, {}).values())
+        of_target = siblings[0] if siblings and all(siblings) else ()
+        for key, addresses in ports.items():
+            if not addresses and (former := before.get(key, of_target)):
+                omitted[key] = former
+    return omitted
+
+
+def with_addresses(spec: "ServiceSpec", limits: Mapping[Key, Addresses], former_label: str) -> str:
+    """Return the spec's label with these addresses.  It is `former_label` if that means the same."""
+    ports = map_addresses(spec) | dict(limits)
+    limited = {key: addresses for key, addresses in ports.items() if addresses}
+    with contextlib.suppress(InvalidArgumentError):
+        if _parse_label(former_label) == limited:
+            return former_label
+    return ",".join(_format_entries((address, key) for key in limited for address in limited[key]))
+
+
+def opened(old: "ServiceSpec", new: "ServiceSpec") -> list[str]:
+    """Return a warning if an update opens a port that was limited to some addresses."""
+    omitted = find_omitted_addresses(old, new)
+    if not omitted:
         return []
-    before = _group_by_target(old)
-    after = _group_by_target(new)
-    for (protocol, target), ports in before.items():
-        limited = [key for key, addresses in ports.items() if addresses]
-        now_open = [
-            key for key, addresses in after.get((protocol, target), {}).items() if not addresses
-        ]
-        if len(limited) == len(ports) and now_open:
-            key = limited[0]
-            what = f"target port {target}/{protocol}"
-        elif newly_open := set(limited).intersection(now_open):
-            key = min(newly_open)
-            what = str(key)
-        else:
-            continue
-        addresses = ", ".join(ports[key])
-        return [f"{what} was published only on {addresses}, and is now open on all addresses"]
-    return []
+    key = min(omitted)
+    addresses = ", ".join(omitted[key])
+    return [f"{key} was published only on {addresses}, and is now open on all addresses"]
 
 
 def _group_by_target(spec: "ServiceSpec") -> dict[tuple[str, int], dict[Key, Addresses]]:
-    addresses_by_port = _all_ports(spec)
+    addresses_by_port = map_addresses(spec)
     ports_by_target: dict[tuple[str, int], dict[Key, Addresses]] = {}
     for port in spec.ports:
         key = Key.of(port.protocol, port.published_port, port.target_port)
@@ -316,5 +368,6 @@ def _group_by_target(spec: "ServiceSpec") -> dict[tuple[str, int], dict[Key, Add
     return ports_by_target
 
 
-def _all_ports(spec: "ServiceSpec") -> dict[Key, Addresses]:
+def map_addresses(spec: "ServiceSpec") -> dict[Key, Addresses]:
+    """Return the addresses of each port that the spec publishes."""
     return port_addresses(spec, is_ingress=True) | port_addresses(spec, is_ingress=False)

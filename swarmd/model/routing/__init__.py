@@ -9,5 +9,6 @@ routes          HTTP routes and their options, stored in labels
 route_options   parses their headers, rate limits and forward auth
 auth_callbacks  the paths that an auth service may have on the hosts of other stacks
 route_guards    the labels that guard routes, and the mistakes that lose a guard
+kept_access     puts guards and the addresses of ports back into a spec that omits them
 certificate     certificates from an ACME directory
 """

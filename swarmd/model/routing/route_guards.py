@@ -16,14 +16,17 @@ from swarmd.errors import InvalidArgumentError
 from swarmd.lib.memo import Memo
 from swarmd.lib.sites import covers, path_key
 from swarmd.model import settings
-from swarmd.model.networking.port_addresses import addresses_of, opened, port_addresses
+from swarmd.model.networking.port_addresses import Key, addresses_of, opened, port_addresses
 from swarmd.model.routing import routes
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.traefik.guards import RouterGuard, find_router_guards
 from swarmd.model.traefik.middlewares import MAX_STEPS, rules_of
 from swarmd.model.traefik.routers import leading_routers, listed, local_name, traefik_labels
 
-_GUARDS = (routes.ALLOW, routes.AUTH, routes.FORWARD_AUTH)
+GUARDS = (routes.ALLOW, routes.AUTH, routes.FORWARD_AUTH)
+NO_GUARD = "none"
+#: The value by which a spec opens what each guard has closed.
+OPEN_VALUES = {routes.ALLOW: "0.0.0.0/0,::/0", routes.AUTH: NO_GUARD, routes.FORWARD_AUTH: NO_GUARD}
 #: The names that other proxies use for the guards.
 _SYNONYMS = {
     "route-basic-auth": routes.AUTH,
@@ -35,6 +38,14 @@ _MIN_SIMILARITY = 0.75
 _MAX_DOUBTFUL_GUARDS = 3
 _PREFIX_AND_NAME = re.compile(r"(?:io\.)?([a-z]{4,8})[._-](.{1,40})")
 _MIDDLEWARES = re.compile(r"traefik\.http\.routers\.([^.]+)\.middlewares")
+
+
+def list_own_guards(labels: Mapping[str, str]) -> set[str]:
+    """Return swarmd's guards among the labels.  An allow-list with `0.0.0.0/0` is none."""
+    guards = set(filter(labels.get, GUARDS))
+    if routes.ALLOW in guards and "0.0.0.0/0" in (settings.value(labels, routes.ALLOW) or ()):
+        guards.remove(routes.ALLOW)
+    return guards
 
 
 def describe_ineffective_guards(spec: ServiceSpec) -> Iterator[str]:
@@ -69,7 +80,7 @@ def list_guard_gaps(spec: ServiceSpec) -> tuple[str, ...]:
         describe_dropped_guard(spec, address, guard)
         for address, guard in list_dropped_guards(spec)[:1]
     ]
-    return (*_describe_bypass_ports(spec), *describe_ineffective_guards(spec), *first_dropped)
+    return (*find_bypasses(spec).values(), *describe_ineffective_guards(spec), *first_dropped)
 
 
 def list_guard_warnings(spec: ServiceSpec) -> list[str]:
@@ -94,7 +105,7 @@ def _list_unreplaced_guards(spec: ServiceSpec) -> list[tuple[str, RouterGuard]]:
     """Return Traefik's guards, with their routes' addresses, that no label of swarmd replaces."""
     if not spec.labels.get(routes.ROUTE):
         return []
-    own_guards = set(filter(spec.labels.get, _GUARDS))
+    own_guards = set(filter(spec.labels.get, GUARDS))
     unreplaced = []
     for route, guard in find_router_guards(spec):
         # If the kind of Traefik's guard is unknown, any guard of swarmd's replaces it.
@@ -114,11 +125,12 @@ def describe_dropped_guard(spec: ServiceSpec, address: str, guard: RouterGuard) 
     )
 
 
-def _describe_bypass_ports(spec: ServiceSpec) -> Iterator[str]:
-    """Yield a warning for each published port that leads past the proxy to a guarded port."""
-    if not spec.ports:
-        return
-    has_guard = any(map(spec.labels.get, _GUARDS))
+def find_bypasses(spec: ServiceSpec) -> dict[Key, str]:
+    """Return each published port that leads past the proxy to a guarded port, with its remedy."""
+    if not (spec.ports and routes.routes_of(spec)):
+        return {}
+    bypasses: dict[Key, str] = {}
+    has_guard = bool(list_own_guards(spec.labels))
     middlewares = _middlewares_by_route(spec)
     guarded_ports = {
         route.port
@@ -140,11 +152,13 @@ def _describe_bypass_ports(spec: ServiceSpec) -> Iterator[str]:
         name = f"port {number}" if port.published_port else f"the published port to {number}"
         reset = " (`ports: !reset []` in an override file)" if len(spec.ports) == 1 else ""
         numbers = ",".join(map(str, sorted({*accepted_ports, number})))
-        yield (
+        bypasses[Key.of(port.protocol, port.published_port, port.target_port)] = (
             f"{name} reaches {spec.name} without the guards of its routes: remove the port{reset}, "
-            f'or publish it on 127.0.0.1. To accept it, add `{routes.BYPASS_PORTS}: "{numbers}"` '
+            "or publish it on 127.0.0.1, which `docker stack deploy` can say only by the label "
+            f'{settings.PUBLISH_ON}. To accept it, add `{routes.BYPASS_PORTS}: "{numbers}"` '
             f"to deploy.labels, or give a service the flag --route-bypass-ports {numbers}"
         )
+    return bypasses
 
 
 def list_lost_guards(old: ServiceSpec, new: ServiceSpec) -> list[str]:
@@ -155,7 +169,7 @@ def list_lost_guards(old: ServiceSpec, new: ServiceSpec) -> list[str]:
     return [
         label
         for label in _list_guards(old.labels, old)
-        if label.lower() not in remaining and (label in _GUARDS or _names_middlewares(label, new))
+        if label.lower() not in remaining and (label in GUARDS or _names_middlewares(label, new))
     ]
 
 
@@ -163,7 +177,7 @@ def describe_openings(old: ServiceSpec, new: ServiceSpec) -> list[str]:
     """Return warnings about routes and ports that an update or rollback opens to more clients."""
     lost = list_lost_guards(old, new)
     reported = {local_name(name) for label in lost for name in listed(old.labels[label])}
-    middlewares = (name for name in list_lost_middlewares(old, new) if name not in reported)
+    middlewares = (name for name in find_lost_middlewares(old, new) if name not in reported)
     lost += (f"the middleware {name:.80}" for name in middlewares)
     return [
         *(f"the routes of {new.name} are no longer guarded by {guard}" for guard in lost),
@@ -171,19 +185,15 @@ def describe_openings(old: ServiceSpec, new: ServiceSpec) -> list[str]:
     ]
 
 
-def list_guarding_middlewares(spec: ServiceSpec) -> set[str]:
-    """Return the names of the middlewares that guard any route of the service."""
-    return {name for guards in _middlewares_by_route(spec).values() for name in guards.values()}
-
-
-def list_lost_middlewares(old: ServiceSpec, new: ServiceSpec) -> list[str]:
-    """Return the names of the middlewares that guard a route of `old`, but not its successor.
+def find_lost_middlewares(old: ServiceSpec, new: ServiceSpec) -> dict[str, str]:
+    """Return the middlewares that guard a route of `old`, but not its successor, with their kinds.
 
     Their router may have a new name or fewer middlewares, or `swarmd.route` may have replaced it.
     """
     if not old.reads_traefik:
-        return []
-    lost = set[str]()
+        return {}
+    lost: dict[str, str] = {}
+    own_guards = list_own_guards(new.labels)
     before = _middlewares_by_route(old)
     after = _middlewares_by_route(new)
     for (host, path), guards in before.items():
@@ -197,9 +207,9 @@ def list_lost_middlewares(old: ServiceSpec, new: ServiceSpec) -> list[str]:
         new_guards = after[host, longest_path]
         for kind, name in guards.items():
             has_middleware = kind in new_guards or name in new_guards.values()
-            if not (has_middleware or new.labels.get(kind)):
-                lost.add(name)
-    return sorted(lost)
+            if not (has_middleware or kind in own_guards):
+                lost[name] = kind
+    return dict(sorted(lost.items()))
 
 
 def _middlewares_by_route(spec: ServiceSpec) -> dict[tuple[str, str], dict[str, str]]:
@@ -207,11 +217,16 @@ def _middlewares_by_route(spec: ServiceSpec) -> dict[tuple[str, str], dict[str, 
     if not spec.reads_traefik:
         return {(route.host, route.path): {} for route in routes.routes_of(spec)}
     list_kinds = cache(partial(_list_guard_kinds, spec=spec))
+    # An allow-list of swarmd's replaces that of a middleware, even if it admits everybody.
+    overridden = (
+        {routes.ALLOW} - list_own_guards(spec.labels) if spec.labels.get(routes.ALLOW) else set()
+    )
     return {
         address: {
             kind: name
             for name in map(local_name, router.middlewares[:MAX_STEPS])
             for kind in list_kinds(name)
+            if kind not in overridden
         }
         for address, (router, *_) in leading_routers(spec).items()
     }
@@ -226,12 +241,12 @@ def _guess_guard(label: str) -> str:
     name = re.sub("[._]", "-", match[2])
     similar_names = difflib.get_close_matches(name, _LABELS_BY_NAME, 1, _MIN_SIMILARITY)
     meant_label = _LABELS_BY_NAME.get(similar_names[0] if similar_names else f"route-{name}", "")
-    return meant_label if meant_label in _GUARDS else ""
+    return meant_label if meant_label in GUARDS else ""
 
 
 def _list_guards(labels: Mapping[str, str], spec: ServiceSpec) -> Iterator[str]:
     """Yield those of the labels that would guard a route of the service."""
-    yield from filter(labels.get, _GUARDS)
+    yield from sorted(list_own_guards(labels))
     for label, value in labels.items():
         if _names_middlewares(label, spec) and _list_guard_kinds(value, spec):
             yield label
@@ -245,7 +260,7 @@ def _names_middlewares(label: str, spec: ServiceSpec) -> bool:
 
 
 def _list_guard_kinds(middlewares: str, spec: ServiceSpec) -> list[str]:
-    """Return the `_GUARDS` that the middlewares stand for.  Unknown ones are a kind of their own."""
+    """Return the `GUARDS` that the middlewares stand for.  Unknown ones are a kind of their own."""
     try:
         rules = rules_of(listed(middlewares), traefik_labels(spec).middlewares)
     except InvalidArgumentError:  # another service may define them

@@ -266,7 +266,9 @@ COOKIE = _define(
     "route-cookie", ValueType(_parse_name), "Keep a client on one task by a cookie of this name"
 )
 AUTH = _define(
-    "route-auth", ValueType(_parse_name), "Ask for a password from this secret, an htpasswd file"
+    "route-auth",
+    ValueType(_parse_name),
+    'Ask for a password from this secret, an htpasswd file ("none": stop asking)',
 )
 ALLOW = _define("route-allow", _NETWORKS, 'Answer only clients in these networks ("192.0.2.0/24")')
 BYPASS_PORTS = _define(
@@ -307,7 +309,7 @@ RATE = _define_later_option(
 FORWARD_AUTH = _define_later_option(
     "route-forward-auth",
     ValueType(route_options.parse_auth_address),
-    'Ask this service whether a request may pass ("auth:9091/verify")',
+    'Ask this service whether a request may pass ("auth:9091/verify", "none")',
 )
 FORWARD_AUTH_HEADERS = _define_later_option(
     "route-forward-auth-headers",

@@ -116,7 +116,9 @@ def _update(client: Client, service: Json, flags: dict[str, Any]) -> Json:
     warning = ""
     if flags["image"]:
         spec, warning = _resolve_image(client, spec, headers, flags)
-    query = {} if headers else {"registryAuthFrom": "spec"}
+    query = {"keepSettings": "0"}  # what the flags have removed is meant to go
+    if not headers:
+        query["registryAuthFrom"] = "spec"
     show_warnings(post_update(client, service, spec, query, headers), warning)
     for port_warning in list_port_warnings(service["Spec"], flags):
         click.echo(port_warning, err=True)
