@@ -197,7 +197,7 @@ def _add_copies(former: ServiceSpec, sent: ServiceSpec, labels: Sequence[str]) -
 def _describe_omitted_settings(spec: ServiceSpec, labels: Sequence[str]) -> str:
     names = ", ".join(sorted(labels))
     step = NextStep("to end that, give each label an empty value under deploy.labels")
-    return str(Advice(f"{spec.name} keeps {names}, which this deployment omits", [step]))
+    return str(Advice(f"{spec.name} keeps {names}, which its new spec omits", [step]))
 
 
 # ---- a stack's protection, its volumes and its homes

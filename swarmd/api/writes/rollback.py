@@ -325,8 +325,9 @@ class RollbackDecision:
         spec = with_ids(replace(spec, task_template=replace(template, networks=networks)), ids)
         spec, warnings = keep_closed_in_rollback(self._view, spec)
         self.warnings += warnings
-        if service and is_compose(spec) and not self._is_automatic:
-            spec, warnings = keep_manual_settings(self._view, service, spec, Origin.FILES)
+        if service and not self._is_automatic:
+            origin = Origin.FILES if is_compose(spec) else Origin.UNKNOWN
+            spec, warnings = keep_manual_settings(self._view, service, spec, origin)
             self.warnings += warnings
         # The revision may be older than the stack's quota, and lack the limits that the quota
         # requires. An automatic rollback is exempt from the quota.

@@ -6,7 +6,7 @@ unset.  So it is refused only where the value that it is part of differs from th
 
 import re
 from collections.abc import Iterator, Mapping
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from swarmd.compose import api
 from swarmd.compose.convert import IMAGE_LABEL, StackSpecs
@@ -109,23 +109,22 @@ def _is_blanked(use: _Use, old: api.ServiceSpec, new: api.ServiceSpec) -> bool:
 def _list_items(key: str, spec: api.ServiceSpec) -> set[object]:
     """Return the sources of the mounts, or the numbers of the published ports."""
     if key == "volumes":
-        items = (mount.get("Source") for mount in _look_up(spec, (*_CONTAINER, "Mounts")) or ())
-    else:
-        ports = _look_up(spec, ("EndpointSpec", "Ports")) or ()
-        items = (port.get("PublishedPort") for port in ports)
-    return set(filter(None, items))
+        mounts = spec["TaskTemplate"]["ContainerSpec"].get("Mounts", ())
+        return {mount["Source"] for mount in mounts if mount.get("Source")}
+    ports = spec.get("EndpointSpec", {}).get("Ports", ())
+    return {port["PublishedPort"] for port in ports if port.get("PublishedPort")}
 
 
 def _read(use: _Use, spec: api.ServiceSpec) -> object:
     if use.key in _FIELDS:
         return _look_up(spec, _FIELDS[use.key])
-    entries = _look_up(spec, _NAMED_FIELDS[use.key]) or {}
+    entries = _look_up(spec, _NAMED_FIELDS[use.key])
     if isinstance(entries, list):
         entries = {name: value for name, _, value in (text.partition("=") for text in entries)}
-    return entries.get(use.entry)
+    return _look_up(entries, (use.entry,))
 
 
-def _look_up(value: Any, path: tuple[str, ...]) -> Any:
+def _look_up(value: object, path: tuple[str, ...]) -> object:
     for key in path:
         value = value.get(key) if isinstance(value, Mapping) else None
     return value

@@ -178,7 +178,10 @@ class Workload:
         version = await self._client.version("service_inspect", name)
         previous = self._wishes.previous.get(name)
         # The leader's own updates, which bring new files, leave another previous spec.
-        if previous and not (previous.files or wish.files) and self._chance.random() < 0.5:
+        can_go_back = previous and not (previous.files or wish.files)
+        # A rollback would keep the addresses of the ports.
+        would_open = previous and wish.publish_on and not previous.publish_on
+        if previous and can_go_back and self._chance.random() < 0.5 and not would_open:
             await self._wish(
                 name, previous, "service_update", "POST", version=version, rollback="previous"
             )
@@ -189,7 +192,7 @@ class Workload:
             wish = msgspec.structs.replace(wish, replicas=replicas)
         if self._chance.random() < 0.6:
             wish = self._randomize(name, wish)
-        await self._wish(name, wish, "service_update", "POST", version=version)
+        await self._wish(name, wish, "service_update", "POST", version=version, keepSettings="0")
 
     async def _check_rollback(self, name: str, previous: ServiceWish) -> None:
         """Check that an acknowledged rollback has taken effect. No other client changes the service."""

@@ -34,6 +34,12 @@ def _convert_mount(stack: str, text: str, declared: dict) -> dict:
     }
 
 
+def _convert_port(text: str) -> dict:
+    """The command drops the address."""
+    *_, published, target = text.split(":")
+    return {"PublishedPort": int(published), "TargetPort": int(target)}
+
+
 def _convert(stack: str, name: str, project: dict) -> dict:
     service = project["services"][name]
     deploy = service.get("deploy", {})
@@ -42,7 +48,8 @@ def _convert(stack: str, name: str, project: dict) -> dict:
         "Labels": {_NAMESPACE: stack},
         "Env": [f"{key}={text}" for key, text in service.get("environment", {}).items()],
         "Mounts": [
-            _convert_mount(stack, text, project["volumes"]) for text in service.get("volumes", ())
+            _convert_mount(stack, text, project.get("volumes", {}))
+            for text in service.get("volumes", ())
         ],
     }
     mode = {"Replicated": {"Replicas": deploy.get("replicas", 1)}}
@@ -58,6 +65,8 @@ def _convert(stack: str, name: str, project: dict) -> dict:
     }
     if order := deploy.get("update_config", {}).get("order"):
         spec["UpdateConfig"] = {"Parallelism": 1, "Order": order}
+    if ports := service.get("ports"):
+        spec["EndpointSpec"] = {"Ports": list(map(_convert_port, ports))}
     return spec
 
 

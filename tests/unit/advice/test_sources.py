@@ -121,7 +121,8 @@ def test_files_that_never_had_a_setting_do_not_remove_it(site: Site, deploy: str
     for number in range(2):
         edit(lambda project, n=number: project["services"]["db"].update(environment={"N": str(n)}))
         said = run(site, deploy)
-        assert "db keeps swarmd.backup, swarmd.route-allow, set by hand" in said
+        assert "db keeps swarmd.backup, set by hand" in said
+        assert "db stay guarded by swarmd.route-allow" in said
         assert {BACKUP, "swarmd.route-allow"} <= read_spec(site).labels.keys()
     (removal,) = (command for command in find_commands(said) if "--label-rm" in command)
     run(site, removal.replace("swarmd service update", UPDATE))
@@ -156,26 +157,15 @@ def test_a_refusal_names_the_kept_setting_that_causes_it(site: Site) -> None:
 
 
 @pytest.mark.parametrize("name", ["db", "pg"])
-def test_a_new_service_is_told_of_the_backups_that_its_data_had(site: Site, name: str) -> None:
+def test_a_new_service_keeps_the_backups_that_its_data_had(site: Site, name: str) -> None:
     run(site, f"{UPDATE} --backup @hourly blog_db")
     run(site, "swarmd down" if name == "db" else "swarmd stop")
     write(**{name: mount("data")})
-    assert 'but not its protection: add `swarmd.backup: "@hourly"`' in run(site, UP)
-
-
-@pytest.mark.parametrize("change", ["removal", "rename", "no route"])
-def test_a_guard_that_was_set_by_hand_never_goes_in_silence(site: Site, change: str) -> None:
-    write(db=mount("data"), web=mount(**ROUTED))
-    run(site, UP)
-    run(site, f"{UPDATE} --route-allow 10.0.0.0/8 blog_web")
-    site.user.wait(15)  # or both changes would be one revision
-    if change == "removal":
-        run(site, "swarmd service rm blog_web")
-    else:
-        write(db=mount("data"), **{"app": mount(**ROUTED)} if change == "rename" else {"web": {}})
     said = run(site, UP)
-    assert re.search("(but not the guard|loses) swarmd.route-allow", said)
-    assert "keeps swarmd" not in said
+    assert f"{name} keeps swarmd.backup" in said
+    assert "not its protection" not in said
+    site.user.wait(15)
+    assert f"{name} keeps swarmd.backup, set by hand" in run(site, UP)
 
 
 def test_a_setting_stays_the_users_when_a_rollback_brings_its_service_back(site: Site) -> None:
@@ -195,8 +185,10 @@ CHANGES = {
         lambda p: p["services"]["db"]["deploy"]["labels"].pop(BACKUP),
         "blog_db is no longer backed up",
     ),
-    "a removed guard": (
-        lambda p: p["services"]["db"]["deploy"]["labels"].pop("swarmd.route-allow"),
+    "an opened guard": (
+        lambda p: p["services"]["db"]["deploy"]["labels"].update(
+            {"swarmd.route-allow": "0.0.0.0/0"}
+        ),
         "no longer guarded by swarmd.route-allow",
     ),
     "another volume": (

@@ -119,49 +119,7 @@ def test_up_refuses_a_misspelt_or_misplaced_guard_before_any_change(shop):
             ):
                 assert (result.code, "would lack a guard" in result.err) == (1, True), result
         assert shop.state() == before
-        assert up(shop, OPEN | GUARDS).code == 0
-
-
-@pytest.mark.slow
-def test_files_do_not_remove_a_guard_that_was_set_by_hand(shop):
-    assert up(shop, OPEN).code == 0
-    for label, value in GUARDS.items():
-        do(shop, f"service update -d --label-add {label}={value} shop_admin")
-        files = write(shop, OPEN, networks=["new"])
-        results = [shop(f"stack {verb} {files}") for verb in ("plan", "deploy -d")]
-        for result in (*results, up(shop, OPEN, networks=["new"])):
-            assert f"admin keeps {label}, set by hand" in result.out + result.err, result
-        assert f'"{label}": "{value}"' in shop.ok("service inspect shop_admin")
-        removal = shop(re.search("`swarmd (service update .*?)`", result.out + result.err)[1])
-        assert f"no longer guarded by {label}" in removal.err
         assert up(shop, OPEN).code == 0
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("later_deployments", [0, 3])
-def test_files_remove_their_own_guard_with_a_warning(shop, later_deployments: int):
-    guarded = {"deploy": {"labels": OPEN | {ALLOW: "192.0.2.7"}}}
-    for number in range(later_deployments + 1):
-        shop.deploy({"admin": guarded, "other": {"image": f"busybox:{number}"}})
-    assert "allow-list" in shop.ok("route ls")
-    result = up(shop, OPEN)
-    assert (result.code, f"no longer guarded by {ALLOW}" in result.err) == (0, True), result
-    assert "allow-list" not in shop.ok("route ls")
-
-
-@pytest.mark.slow
-def test_a_guard_that_is_older_than_the_history_counts_as_set_by_hand(shop, monkeypatch):
-    monkeypatch.setattr("swarmd.stacks.recording.KEPT", 2)
-    guarded = {"deploy": {"labels": OPEN | {ALLOW: "192.0.2.7"}}}
-    for number in range(3):
-        shop.deploy({"admin": guarded, "other": {"image": f"busybox:{number}"}})
-    assert "would lose a guard" in up(shop, OPEN).err
-
-
-@pytest.mark.slow
-def test_a_rollback_says_that_it_removes_a_guard(shop):
-    do(shop, create("web", "--route a.test:80"), "service update -d --route-allow 192.0.2.7 web")
-    assert f"no longer guarded by {ALLOW}" in shop("service rollback -d web").err
 
 
 @pytest.mark.slow
@@ -177,7 +135,7 @@ def test_a_middleware_of_traefik_is_a_guard_too(shop):
 
 
 @pytest.mark.slow
-def test_files_remove_only_their_own_middlewares_however_the_router_changes(shop):
+def test_files_remove_a_middleware_only_explicitly_however_the_router_changes(shop):
     do(shop, "swarm update --traefik-labels")
     assert up(shop, router("office")).code == 0
     update = "service update -d --label-add traefik.http.routers.r.middlewares={} shop_admin"
@@ -185,7 +143,10 @@ def test_files_remove_only_their_own_middlewares_however_the_router_changes(shop
     for labels in (router("office"), router(""), router("office", name="renamed"), OPEN):
         assert "add the middleware sso" in up(shop, labels).err
     do(shop, update.format("office"))
-    result = up(shop, router("", name="renamed"))
+    label, value = re.search(
+        r'add `(\S+): "(\S+)"`', up(shop, router("", name="renamed")).err
+    ).groups()
+    result = up(shop, router("", name="renamed") | {label: value})
     assert (result.code, "guarded by the middleware office" in result.err) == (0, True), result
 
 
@@ -398,31 +359,34 @@ def test_a_new_route_may_not_drop_a_guard_of_traefik(shop, monkeypatch, is_on_co
 
 
 @pytest.mark.slow
-def test_a_port_that_bypasses_a_guard_is_named_until_it_is_closed_or_accepted(shop):
+def test_a_port_that_bypasses_a_guard_is_refused_unless_it_is_accepted(shop):
     guarded = OPEN | {ALLOW: "192.0.2.7"}
     gap = "admin without the guards"
-    write(shop, guarded, ports=["8080:80"])
-    plan = shop(f"up --dry-run --pull never -p shop -f {shop.folder}/shop.yml")
-    assert f"port 8080 reaches {gap}" in plan.err
+    files = write(shop, guarded, ports=["8080:80"])
+    assert gap in shop(f"stack check -c {shop.folder}/shop.yml").err
+    plan = shop(f"stack plan {files}")
     assert "--route-bypass-ports 8080" in plan.err
     label, value = re.search(r'add `(\S+): "(\S+)"`', plan.err).groups()
-    for labels, ports, is_open in (
+    for labels, ports, is_refused in (
         (guarded, ["8080:80"], True),
-        (guarded | {label: value}, ["8080:80"], False),
-        (guarded | {label: value}, ["8080:80", "10.1.0.0/16:8081:80"], True),
-        (guarded, ["127.0.0.1:8080:80", "2222:22", "8080:80/udp"], False),
         (guarded, [{"target": 80, "published": 81, "mode": "host"}], True),
         (guarded, ["80"], True),
-        (OPEN, ["8080:80"], False),
+        (guarded | {label: value}, ["8080:80"], False),
+        (guarded | {label: value}, ["8080:80", "10.1.0.0/16:8081:80"], True),
+        (guarded, ["8080:80"], True),
+        (guarded, ["127.0.0.1:8080:80", "2222:22", "8080:80/udp"], False),
+        (OPEN, ["0.0.0.0:8080:80"], True),
+        (OPEN | {ALLOW: "0.0.0.0/0"}, ["0.0.0.0:8080:80"], False),
     ):
         result = up(shop, labels, ports=ports)
-        assert (result.code, result.err.count(gap)) == (0, is_open), result
-        assert (gap in shop("status").out) == is_open
+        assert (result.code, gap in result.err) == (int(is_refused), is_refused), result
+        assert gap not in shop("status").out
+    assert gap in shop("service update -d --route-allow 192.0.2.7 shop_admin").err
 
 
 @pytest.mark.slow
-def test_a_port_bypasses_a_middleware_that_the_swarm_reads(shop):
+def test_a_port_may_not_bypass_a_middleware_that_the_swarm_reads(shop):
     do(shop, "swarm update --traefik-labels")
-    assert "without the guards" in up(shop, ADMIN, ports=["8080:80"]).err
-    assert "without the guards" in shop("status").out
-    assert "without the guards" not in up(shop, router("gzip"), ports=["8080:80"]).err
+    result = up(shop, ADMIN, ports=["8080:80"])
+    assert (result.code, "without the guards" in result.err) == (1, True), result
+    assert up(shop, router("gzip"), ports=["8080:80"]).code == 0

@@ -23,7 +23,6 @@ pytestmark = pytest.mark.slow
 AFTER = {"migrate": {"condition": "service_completed_successfully"}}
 SAFE = {"order": "start-first", "failure_action": "rollback"}
 NOWHERE = {"placement": {"constraints": ["node.labels.x==y"]}}
-OPENED = "was published only on 127.0.0.1, and is now open on all addresses"
 TWICE = {"condition": "on-failure", "max_attempts": 1, "delay": "1s"}
 
 
@@ -313,7 +312,7 @@ def on_port(port: str, image: str = "busybox:1") -> dict[str, Any]:
 
 
 def test_an_automatic_rollback_does_not_bring_back_what_a_user_rolled_back(shop: Shop) -> None:
-    for port in ("127.0.0.1:80:80", "80:80"):
+    for port in ("127.0.0.1:80:80", "0.0.0.0:80:80"):
         deploy(shop, on_port(port))
     shop.ok("service rollback shop_web")
     assert "rolled back" in deploy(shop, on_port("127.0.0.1:80:80", "broken:2")).err
@@ -321,20 +320,23 @@ def test_an_automatic_rollback_does_not_bring_back_what_a_user_rolled_back(shop:
 
 
 @pytest.mark.parametrize("flags", ["", "--atomic"])
-def test_an_automatic_rollback_that_opens_a_port_again_says_so(shop: Shop, flags: str) -> None:
+def test_an_automatic_rollback_opens_no_port(shop: Shop, flags: str) -> None:
     deploy(shop, on_port("80:80"))
-    assert OPENED in deploy(shop, on_port("127.0.0.1:80:80", "broken:2"), flags).err
+    assert deploy(shop, on_port("127.0.0.1:80:80", "broken:2"), flags).code == 1
+    spec = shop.specs()["shop_web"]
+    assert (spec.image, spec.labels["swarmd.publish-on"]) == ("busybox:1", "127.0.0.1:80")
 
 
 @pytest.mark.parametrize(
     "command",
     ["service rollback shop_web", "service rollback --last-good shop_web", "stack rollback shop 1"],
 )
-def test_a_users_rollback_that_opens_a_port_again_says_so(shop: Shop, command: str) -> None:
+def test_a_users_rollback_opens_no_port(shop: Shop, command: str) -> None:
     deploy(shop, {"web": {"ports": ["80:80"]}})
     deploy(shop, {"web": {"ports": ["127.0.0.1:80:80"], "image": "broken:2"}})
     ran = shop(command)
-    assert OPENED in ran.err + ran.out
+    assert "answers only on 127.0.0.1" in ran.err + ran.out
+    assert shop.specs()["shop_web"].labels["swarmd.publish-on"] == "127.0.0.1:80"
 
 
 def test_task_output_reaches_the_terminal_as_plain_text(

@@ -1,5 +1,7 @@
 """What the leader makes of the addresses of published ports."""
 
+import re
+
 import msgspec
 import pytest
 from msgspec.structs import replace
@@ -59,21 +61,42 @@ async def test_dockers_command_may_remove_a_port_and_keep_the_label(api: Api):
     assert await update(api, "127.0.0.1:5432", WEB) == {"Warnings": None}
 
 
-@pytest.mark.parametrize(("label", "number"), [("", 5432), ("127.0.0.1:5432", 6000)])
-async def test_an_update_that_opens_a_port_is_warned_about(api: Api, label, number):
+def read_label(api: Api):
+    view = api.cluster.view()
+    return view.spec(view.service_named("web")).labels.get(LABEL)
+
+
+MOVED = {**DB, "PublishedPort": 6000}
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "kept"),
+    [
+        ([DB], [DB], "127.0.0.1:5432"),
+        ([DB], [MOVED], "127.0.0.1:6000"),
+        ([DB], [DB, MOVED], "127.0.0.1:5432,127.0.0.1:6000"),
+        ([DB], [{**DB, "TargetPort": 1}], "127.0.0.1:5432"),
+        ([DB], [{**DB, "PublishMode": "host"}], "127.0.0.1:5432"),
+        ([DB], [{"TargetPort": 5433}], "127.0.0.1::5433"),
+        ([DB], [DB, WEB], "127.0.0.1:5432"),
+        ([DB, MOVED], [DB, MOVED], "127.0.0.1:5432"),
+    ],
+)
+async def test_an_update_keeps_the_addresses_that_it_omits(api: Api, before, after, kept):
+    await allocated(api, "127.0.0.1:5432", *before)
+    (warning,) = (await update(api, "", *after))["Warnings"]
+    assert "answers only on 127.0.0.1" in warning
+    assert read_label(api) == kept
+
+
+async def test_the_value_that_the_warning_names_opens_the_port_and_is_not_stored(api: Api):
     await allocated(api, "127.0.0.1:5432", DB)
-    assert (await update(api, label, {**DB, "PublishedPort": number}))["Warnings"] == [
-        "target port 5433/tcp was published only on 127.0.0.1, and is now open on all addresses"
-    ]
-
-
-async def test_an_open_port_to_the_same_target_does_not_silence_that_warning(api: Api):
-    beside = {**DB, "PublishedPort": 6000}
-    await allocated(api, "127.0.0.1:5432", DB, beside)
-    assert await update(api, "127.0.0.1:5432", DB, beside) == {"Warnings": None}
-    assert (await update(api, "", DB, beside))["Warnings"] == [
-        "port 5432/tcp was published only on 127.0.0.1, and is now open on all addresses"
-    ]
+    (warning,) = (await update(api, "", DB))["Warnings"]
+    value = re.search(f'`{LABEL}: "(.*?)"`', warning)[1]
+    (warning,) = (await update(api, value, DB))["Warnings"]
+    assert "is now open on all addresses" in warning
+    assert read_label(api) is None
+    assert await update(api, value, DB) == {"Warnings": None}
 
 
 @pytest.mark.parametrize(
