@@ -43,17 +43,20 @@ def map_route_predecessors(view: View, spec: ServiceSpec) -> dict[Route, Service
     earlier_specs = _list_earlier_specs(view, spec) if new_routes else []
     predecessors: dict[Route, ServiceSpec] = {}
     for route in new_routes:
-        formers = (former for former in earlier_specs if _has_left_pages(view, former, route))
-        if former := next(formers, None):
+        same = (former for former in earlier_specs if _has_address(former, route.address))
+        nested = (former for former in earlier_specs if _has_left_nested(view, former, route))
+        if former := next(same, None) or next(nested, None):
             predecessors[route] = former
     return predecessors
 
 
-def _has_left_pages(view: View, former: ServiceSpec, route: Route) -> bool:
-    """Whether `route` gets pages of `former`, rather than lie beside a route that is still served."""
+def _has_address(spec: ServiceSpec, address: str) -> bool:
+    return any(route.address == address for route in routes_of(spec))
+
+
+def _has_left_nested(view: View, former: ServiceSpec, route: Route) -> bool:
+    """Whether `former` had a path above or below that of `route`, which nobody serves any more."""
     for other in routes_of(former):
-        if other.address == route.address:
-            return True
         is_nested = covers(other.path, route.path) or covers(route.path, other.path)
         if other.host == route.host and is_nested and not _is_served(view, former, other):
             return True
@@ -63,7 +66,7 @@ def _has_left_pages(view: View, former: ServiceSpec, route: Route) -> bool:
 def _is_served(view: View, former: ServiceSpec, route: Route) -> bool:
     """Whether any service of the former spec's stack has the route now."""
     specs = map(view.spec, view.services_in(former.labels.get(NAMESPACE_LABEL, "")))
-    return any(other.address == route.address for spec in specs for other in routes_of(spec))
+    return any(_has_address(spec, route.address) for spec in specs)
 
 
 def find_inherited_addresses(view: View, spec: ServiceSpec) -> dict[Key, Addresses]:
@@ -76,7 +79,9 @@ def find_inherited_addresses(view: View, spec: ServiceSpec) -> dict[Key, Address
         current = _find_current(view, former)
         still_published = map_addresses(current) if current else {}
         for key, addresses in map_addresses(former).items():
-            if key in new_ports and key not in still_published:
+            # Several services may have a port to one target.  A number passes from one to the next.
+            is_passed = not key.is_target or key not in still_published
+            if key in new_ports and is_passed:
                 inherited.setdefault(key, addresses)
     return {key: addresses for key, addresses in inherited.items() if addresses}
 

@@ -13,6 +13,7 @@ from swarmd.api.writes.transaction import Transaction
 from swarmd.errors import BadRequestError
 from swarmd.model.ids import PROPOSED, RequestID
 from swarmd.ports import Timestamp
+from swarmd.stacks.content import forked
 from swarmd.stacks.recording import touched_stacks
 from swarmd.store.entry import Change, Delete, Kind, PutConfig, PutNetwork, PutSecret, PutService
 from swarmd.store.rows import ROW_OF_PUT
@@ -21,11 +22,23 @@ from swarmd.store.view import View
 
 
 class _CollectedCall(Call):
-    """A call whose writes are collected and not carried out."""
+    """A call whose writes are collected and not carried out.
 
-    def __init__(self, outer_call: Call, request: Request, request_id: RequestID) -> None:
+    As in the dry run, it does not see the services that earlier requests remove.  What a new service
+    inherits depends on that.
+    """
+
+    def __init__(
+        self, outer_call: Call, request: Request, request_id: RequestID, after_removals: View | None
+    ) -> None:
         super().__init__(outer_call.cluster, request, request_id)
         self.writes: list[Decide] = []
+        self._after_removals = after_removals
+
+    @property
+    def view(self) -> View:
+        """The state without the removed services."""
+        return self._after_removals or super().view
 
     async def write(self, decide: Decide) -> None:
         """Add the write to the list."""
@@ -46,6 +59,7 @@ async def combine_requests(
     stack = call.request.params["id"]
     paths = set[str]()
     writes: list[Decide] = []
+    after_removals: View | None = None
     for number, planned_request in enumerate(requests):
         # The first write to an object checks the client's version.  The client cannot know the
         # version after that write, so later writes get PROPOSED, the index of uncommitted changes.
@@ -57,10 +71,14 @@ async def combine_requests(
         )
         paths.add(planned_request.path)
         handler, request = planning.route(call.request, replace(planned_request, query=query))
-        collected = _CollectedCall(call, request, planned_id(seed, number))
+        collected = _CollectedCall(call, request, planned_id(seed, number), after_removals)
         await handler(collected)
-        is_exempt = routes.find(planned_request.method, planned_request.path).name in exempt
+        route = routes.find(planned_request.method, planned_request.path).name
+        is_exempt = route in exempt
         for collected_write in collected.writes:
+            if route == "service_remove":
+                now = await call.time()
+                after_removals = forked(collected.view, collected_write(collected.view, now), now)
             write = _at_proposed_index(collected_write) if is_repeated else collected_write
             writes.append(write if is_exempt else _confine(write, stack))
         await asyncio.sleep(0)  # let the leader do its other work

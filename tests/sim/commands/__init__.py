@@ -7,6 +7,7 @@ ways       deploys by the console, a branch and an app
 arrival    brings the project from a Docker swarm
 disasters  ends a sequence with a disaster, and compares that with its forecast
 plain      has a stack of the `docker` command, without any protection
+guarded    has a route, a port and a backup, which only an explicit value may open or end
 sequences  draws a sequence from a seed, runs it, and shrinks one that fails
 
 `python -m tests.sim.commands FIRST LAST` runs those seeds.

@@ -15,6 +15,7 @@ from msgspec.structs import replace
 
 from swarmd.sim import world
 from tests import advice
+from tests.sim.commands.guarded import GuardedUser
 from tests.sim.commands.plain import PlainUser
 from tests.sim.commands.user import InterruptibleTerminal
 from tests.unit.daemon.swarm import Swarm
@@ -130,13 +131,27 @@ DISASTERS = {
     "disaster release": 1,
     "disaster all": 3,
 }
+#: Every seventeenth seed has a guarded route, a closed port and a backup, and only such steps.
+GUARDED = "guarded"
+GUARDED_STEPS = {
+    "send docker|docker|stack|up|console": 8,
+    "state guard|port closed|omitted|omitted|open": 6,
+    "state guard empty": 0.5,
+    "close guard|port|backup": 4,
+    "open guard|port|backup": 1.5,
+    "rename_site": 2,
+    "unroute": 1,
+    "bypass": 1.5,
+    "take_back service|stack|failed": 4,
+    "take_down": 1.5,
+}
 #: Raft's idle turns would take a quarter of the time.  Its elections keep their timeouts.
 _RAFT = replace(world.RAFT, heartbeat_s=0.15, turn_s=0.15)
 LENGTH = 16
 _WEAR_LENGTH = 3
 _MAX_TRIES = 10
 #: Other steps need these, so shrinking keeps them.
-_FRAME = (*STORES, PLAIN, ARRIVED, FINISH, "free_placement")
+_FRAME = (*STORES, GUARDED, PLAIN, ARRIVED, FINISH, "free_placement")
 #: The commands that `User` types for the other steps, and when it follows advice.
 TYPED = (
     *("up", "backup", "restore", "swarm join", "swarm leave", "node drain", "node rm"),
@@ -146,6 +161,8 @@ TYPED = (
 
 
 def draw(seed: int) -> list[str]:
+    if seed % 17 == 0:
+        return draw_guarded(seed)
     if seed % 13 == 0 and seed % 7:
         return draw_unprotected(seed)
     return [*_draw_life(seed), *draw_disaster(seed)]
@@ -153,6 +170,10 @@ def draw(seed: int) -> list[str]:
 
 def draw_unprotected(seed: int) -> list[str]:
     return [STORES[seed % len(STORES)], *_choose(UNPROTECTED_STEPS, random.Random(seed))]
+
+
+def draw_guarded(seed: int) -> list[str]:
+    return [GUARDED, *_choose(GUARDED_STEPS, random.Random(seed), 2 * LENGTH)]
 
 
 def draw_disaster(seed: int) -> list[str]:
@@ -241,6 +262,8 @@ def _run_on(swarm: Swarm, seed: int, steps: Sequence[str], only: str) -> str:
             patch.setenv("DOCKER_CONFIG", folder)
             patch.setenv("XDG_CONFIG_HOME", folder)
             with advice.terminal(swarm) as terminal:
+                if GUARDED in steps:
+                    return GuardedUser(terminal).take_all(step for step in steps if step != GUARDED)
                 return _take_steps(PlainUser(terminal, has_mirror=has_mirror), steps, only)
     finally:
         gc.enable()
@@ -311,7 +334,7 @@ def search(pattern: str, only: str) -> str:
 
 
 def _classify(failure: str) -> str:
-    return re.search("lacks|deleted|two servers|advice|protection|forecast|serve|$", failure)[0]
+    return re.search("lacks|deleted|two servers|advice|protection|forecast|serve|opened|$", failure)[0]
 
 
 def shrink(seed: int, steps: Sequence[str], failure: str) -> list[str]:

@@ -241,10 +241,10 @@ def test_the_console_refuses_an_upload_that_lacks_what_the_folder_has(site: Site
     for remove, refusal in (
         (lambda: Path("start.sh").chmod(0o644), "no owners and modes, which /start.sh needs"),
         (Path("start.sh").unlink, "mounts ./start.sh: upload that too"),
-        (Path(".env").unlink, "is not set: upload the .env too"),
+        (Path(".env").unlink, "PASSWORD is not set"),
     ):
         remove()
-        with pytest.raises(PreconditionError, match=refusal):
+        with pytest.raises(SwarmError, match=refusal):
             upload(is_applied=False)
 
 

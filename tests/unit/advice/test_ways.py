@@ -142,6 +142,11 @@ def rename(blog: Blog) -> None:
     blog.services["pg"] = blog.services.pop("db")
 
 
+def omit_guard(blog: Blog) -> None:
+    del blog.services["web"]["deploy"]["labels"][ALLOW]
+    blog.services["web"]["environment"] = {"EDITED": "yes"}
+
+
 def rename_running(blog: Blog) -> None:
     blog.services["pg"] = blog.services.pop("db")
 
@@ -164,8 +169,9 @@ CHANGES = {
     "a rename": (rename, FILES, (), {"starts": ["blog_pg"]}),
     "a rename of what runs": (rename_running, FILES, FILES, {}),
     "a migration": (add_migration, FILES, (), {"starts": ["blog_migrate", "blog_web"]}),
-    "a removed guard": (
-        lambda blog: blog.services["web"]["deploy"]["labels"].pop(ALLOW),
+    "an omitted guard": (omit_guard, FILES, (), {"is warned of the guard": False}),
+    "an opened guard": (
+        lambda blog: blog.services["web"]["deploy"]["labels"].update({ALLOW: "0.0.0.0/0"}),
         FILES,
         ("branch",),
         {"is warned of the guard": True},

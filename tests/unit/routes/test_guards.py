@@ -141,7 +141,7 @@ def test_files_remove_a_middleware_only_explicitly_however_the_router_changes(sh
     update = "service update -d --label-add traefik.http.routers.r.middlewares={} shop_admin"
     do(shop, update.format("office,sso"))
     for labels in (router("office"), router(""), router("office", name="renamed"), OPEN):
-        assert "add the middleware sso" in up(shop, labels).err
+        assert "would lose a guard" in up(shop, labels).err
     do(shop, update.format("office"))
     label, value = re.search(
         r'add `(\S+): "(\S+)"`', up(shop, router("", name="renamed")).err

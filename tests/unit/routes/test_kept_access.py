@@ -89,19 +89,20 @@ def test_guards_and_addresses_stay_until_the_named_values_open_them(shop, client
     closed = OPEN | GUARDS | {PUBLISH_ON: "127.0.0.1:6379"}
     assert deploy(shop, client, web=service(closed, "6379:6379")).code == 0
     shop.wait(10)
-    tasks = set(shop.view.tasks())
+    tasks = {task.id for task in shop.view.tasks()}
     result = deploy(shop, client, web=service(OPEN, "6379:6379"))
     assert result.code == 0, result
     assert closed.items() <= read_labels(shop).items()
     shop.wait(10)
-    assert set(shop.view.tasks()) == tasks
+    assert {task.id for task in shop.view.tasks()} == tasks
 
     opened = service(OPEN | read_values(result.err), "6379:6379")
     result = deploy(shop, client, web=opened)
     assert (result.err.count("no longer guarded"), "is now open" in result.err) == (3, True), result
     assert read_labels(shop).keys() & closed.keys() == {ROUTE, ALLOW}
+    shop.wait(5)
     route = routes(shop)["a.test"]
-    assert not (route.is_closed or route.users or route.forward_auth)
+    assert (route.is_closed, route.users, route.forward_auth) == (False, (), None)
     assert "guarded" not in deploy(shop, client, web=opened).err
 
 
@@ -243,11 +244,19 @@ def test_a_backup_that_was_set_by_hand_outlasts_the_docker_command(shop):
     do(shop, "stack rollback -d shop 1")
     assert read_labels(shop, "db")[BACKUP] == "@daily"
     shop.wait(11)
-    (node_id,) = {task.node_id for task in shop.view.tasks().values()}
+    (node_id,) = {task.node_id for task in shop.view.tasks()}
 
     do(shop, "service rm shop_db")
     deploy_database("pg", {})
     assert read_labels(shop, "pg")[BACKUP] == "@daily"
     shop.wait(20)
-    assert {task.node_id for task in shop.view.tasks().values() if task.is_running} == {node_id}
+    assert {task.node_id for task in shop.view.tasks() if task.is_running} == {node_id}
     assert "no longer backed up" in " ".join(deploy_database("pg", {BACKUP: ""}))
+
+
+@slow
+@pytest.mark.parametrize("client", ["stack deploy", "up"])
+def test_a_route_and_a_port_stay_closed_when_they_pass_to_another_service(shop, client):
+    deploy(shop, client, a=service(GUARDED, "127.0.0.1:6379:6379"), b=service({}))
+    assert deploy(shop, client, a=service({}), b=service(OPEN, "6379:6379")).code == 0
+    assert (GUARDED | {PUBLISH_ON: "127.0.0.1:6379"}).items() <= read_labels(shop, "b").items()
