@@ -334,7 +334,9 @@ def search(pattern: str, only: str) -> str:
 
 
 def _classify(failure: str) -> str:
-    return re.search("lacks|deleted|two servers|advice|protection|forecast|serve|opened|$", failure)[0]
+    return re.search(
+        "lacks|deleted|two servers|advice|protection|forecast|serve|opened|$", failure
+    )[0]
 
 
 def shrink(seed: int, steps: Sequence[str], failure: str) -> list[str]:
