@@ -1,5 +1,6 @@
 """A port with an address answers there and nowhere else, as real packets show."""
 
+import json
 import subprocess
 import sys
 from contextlib import contextmanager
@@ -152,3 +153,37 @@ def test_a_port_of_mode_host_is_bound_on_the_matching_addresses(served: RealSwar
     label = f"{swarm.ip(2)}/28:{port},{swarm.ip(2)}/28:{port}/udp"
     swarm.docker(1, *update, f"--label-add=swarmd.publish-on={label}")
     swarm.eventually("the prefix answers", lambda: found() == (set(), both(swarm.ip(2))))
+
+
+def test_the_docker_command_opens_only_what_it_names(served: RealSwarm, tmp_path):
+    swarm = served
+    port = 8095
+    guard = "swarmd.route-allow"
+    file = tmp_path / "stack.yml"
+
+    def write(labels: dict[str, str]) -> tuple[str, ...]:
+        (template,) = json.loads(swarm.docker(1, "service", "inspect", SERVICE))
+        container = template["Spec"]["TaskTemplate"]["ContainerSpec"]
+        words = [*container.get("Command", ()), *container.get("Args", ())]
+        web = {
+            "image": container["Image"],
+            "entrypoint": [word.replace("$", "$$") for word in words],
+            "ports": [f"127.0.0.1:{port}:80"],
+            "deploy": {"labels": labels},
+        }
+        file.write_text(json.dumps({"services": {"web": web}}))
+        return ("stack", "deploy", "--detach", "--resolve-image=never", "-c", str(file), "kept")
+
+    def read_labels() -> dict[str, str]:
+        return json.loads(swarm.docker(1, "service", "inspect", "kept_web"))[0]["Spec"]["Labels"]
+
+    swarmd(swarm, *write({guard: "192.0.2.7"}))
+    swarm.eventually("loopback answers", lambda: answered(swarm, 1, "127.0.0.1", port=port))
+    swarm.docker(1, *write({}))
+    assert {guard, "swarmd.publish-on"} <= read_labels().keys()
+    assert not answered(swarm, OUTSIDE, swarm.ip(1), port=port)
+
+    swarm.docker(1, "service", "update", "--detach", f"--label-rm={guard}", "kept_web")
+    assert guard not in read_labels()
+    swarm.docker(1, *write({"swarmd.publish-on": f"0.0.0.0:{port}"}))
+    swarm.eventually("it is open", lambda: answered(swarm, OUTSIDE, swarm.ip(1), port=port))
