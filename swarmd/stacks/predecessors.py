@@ -74,8 +74,10 @@ def find_inherited_addresses(view: View, spec: ServiceSpec) -> dict[Key, Address
     service = view.service_named(spec.name)
     published = map_addresses(view.spec(service)) if service else {}
     new_ports = map_addresses(spec).keys() - published.keys()
+    if not new_ports:
+        return {}
     inherited: dict[Key, Addresses] = {}
-    for former in _list_earlier_specs(view, spec) if new_ports else ():
+    for former in _list_earlier_specs(view, spec):
         current = _find_current(view, former)
         still_published = map_addresses(current) if current else {}
         for key, addresses in map_addresses(former).items():
@@ -89,8 +91,10 @@ def find_inherited_addresses(view: View, spec: ServiceSpec) -> dict[Key, Address
 def find_data_predecessors(view: View, spec: ServiceSpec) -> list[ServiceSpec]:
     """Return the last specs of the removed services that mounted a volume of the new service."""
     volumes = list_local_volumes(spec)
+    if not volumes:
+        return []
     last_specs: dict[str, ServiceSpec] = {}
-    for former in _list_earlier_specs(view, spec) if volumes else ():
+    for former in _list_earlier_specs(view, spec):
         last_specs.setdefault(former.name, former)
     return [
         former

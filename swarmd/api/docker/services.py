@@ -111,7 +111,12 @@ async def create(call: Call) -> Response:
     request = call.request
     sent = with_default_limits(call.view, _read_spec(request))
     protected, kept_warnings = _keep_protection(call, None, _apply_caller_rights(call, sent))
-    spec, omissions = _complete_and_check(call, None, protected, Origin.UNKNOWN)
+    # The check needs a name.  The final one is chosen in the write, where all other names are
+    # known.
+    name = protected.name or invented_name(call.request_id, 0)
+    named = msgspec.structs.replace(protected, name=name)
+    completed, omissions = _complete_and_check(call, None, named, Origin.UNKNOWN)
+    spec = msgspec.structs.replace(completed, name=protected.name)
     # This is set if the spec returns to an older image, whose data a newer one may have migrated.
     image_return = judge_image_return(call.view, None, spec)
     file_labels = protected.labels if omissions else None
@@ -197,15 +202,15 @@ def _complete_and_check(
     sent, openings = _take_openings(call, stored, with_traefik(sent, view.cluster))
     stack = sent.labels.get(NAMESPACE_LABEL)
     if stack and not call.rights.sees(stack):  # the write refuses it, and nothing may be revealed
-        _check_spec(call, sent, stored)
+        _check_spec(sent, stored)
         return Kept(sent)
     spec, warnings = keep_omitted(view, service, sent, origin, openings)
     try:
-        _check_spec(call, spec, stored)
+        _check_spec(spec, stored)
     except InvalidArgumentError as error:
         if not warnings:
             raise
-        _check_spec(call, sent, stored)  # an error of the sent spec itself comes first
+        _check_spec(sent, stored)  # an error of the sent spec itself comes first
         raise InvalidArgumentError(". ".join((str(error), *warnings))) from error
     if origin is not Origin.EDIT:
         check_guards_are_kept(view, stored, spec, openings)
@@ -591,11 +596,7 @@ def _read_spec(request: Request) -> ServiceSpec:
     return read_json(request, read, None) or read(b"{}")
 
 
-def _check_spec(call: Call, spec: ServiceSpec, stored: ServiceSpec | None) -> None:
-    if not spec.name and "id" not in call.request.params:
-        # The check needs a name.  The final one is chosen in the write, where all other names are
-        # known.
-        spec = msgspec.structs.replace(spec, name=invented_name(call.request_id, 0))
+def _check_spec(spec: ServiceSpec, stored: ServiceSpec | None) -> None:
     check_service(spec, stored)
     decide_payload_refs.check_form(spec)
     check_followable(spec)
