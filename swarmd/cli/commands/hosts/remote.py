@@ -50,6 +50,7 @@ _OPTIONAL = {
     "btrfs-progs": ("btrfs", "mirrors"),
     "git": ("git", "following a branch"),
     "keepalived": ("keepalived", "the floating address"),
+    "wireguard-tools": ("wg", "encryption between nodes"),
 }
 #: Installs one optional package, so that a package that apt lacks does not block the others.
 _ADD_OPTIONAL = """command -v apt-get >/dev/null || exit 0
