@@ -35,6 +35,7 @@ from swarmd.dataplane.overlay.loop import OverlayLoop
 from swarmd.dataplane.overlay.pair_switch import PairSwitch
 from swarmd.dataplane.overlay.prober import Prober
 from swarmd.dataplane.overlay.routing import RouteLoop
+from swarmd.dataplane.overlay.tunnel import encrypted_networks
 from swarmd.dataplane.standalone import StandaloneLoop, StandalonePorts
 from swarmd.dataplane.stream import PlaneStream
 from swarmd.dataplane.withdrawal_delivery import Delivery
@@ -239,7 +240,7 @@ class DataPlanes:
         self._distribute_plane()
 
     def _try_tunnels(self, plane: DataPlane) -> None:
-        self.switch.follow(plane, self._overlay.pair_router.pairs, has_tunnel=self.tunnel.is_up)
+        self.switch.follow(plane, self.node_pairs, has_tunnel=self.tunnel.is_up)
 
     async def _watch_links(self) -> None:
         """Resync at once when one of swarmd's links is deleted, so that it is recreated."""
@@ -377,6 +378,17 @@ class DataPlanes:
     def name_servers(self) -> tuple[str, ...]:
         """The upstream servers that the resolver asks for names outside the cluster."""
         return self._upstreams().servers
+
+    @property
+    def node_pairs(self) -> pairs.Pairs:
+        """How this node's VXLAN traffic travels to each other node."""
+        return self._overlay.pair_router.pairs
+
+    @property
+    def has_encrypted_networks(self) -> bool:
+        """Whether this node takes part in a network with `--opt encrypted`."""
+        plane = self._backends.told
+        return plane is not None and bool(encrypted_networks(plane))
 
     async def overlay_port(self) -> int:
         """The swarm's VXLAN port.  A node that has just joined waits briefly to learn it."""

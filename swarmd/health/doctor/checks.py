@@ -10,7 +10,7 @@ from swarmd.dataplane.loop import DataPlanes
 from swarmd.dataplane.nameservers import nameservers
 from swarmd.engine.client import DockerEngine
 from swarmd.errors import SwarmError
-from swarmd.health.doctor.collect import collect_facts
+from swarmd.health.doctor.collect import Traffic, collect_facts
 from swarmd.health.doctor.echo import SocketEcho
 from swarmd.health.doctor.facts import Answered, Asked, Examined, HostFacts, Reach, Way
 from swarmd.linux.networking.kernel import LinuxKernel
@@ -81,8 +81,9 @@ class Checker:
         planes = self._planes
         overlay_port = await planes.overlay_port()
         _, port = split_address(Address(self._identity().listen_address))
+        traffic = Traffic(port, planes.node_pairs, planes.has_encrypted_networks)
         facts = await collect_facts(
-            ports.engine, ports.kernel, self._state_dir, planes.name_servers, overlay_port, port
+            ports.engine, ports.kernel, self._state_dir, planes.name_servers, overlay_port, traffic
         )
         kept = planes.kept
         crashing = ports.crashing()
@@ -153,7 +154,14 @@ class Checker:
             full_bytes=full_bytes,
             has_tcp=has_tcp,
             largest_bytes=largest_bytes,
+            tunnel_port=self._find_tunnel_port(target.node_id),
         )
+
+    def _find_tunnel_port(self, node_id: str) -> int:
+        """Return a node's WireGuard port if all traffic to it takes the tunnel, or else 0."""
+        pairs = self._planes.node_pairs
+        tunnelled = (node for node in pairs.partners if node.data_path in pairs.tunnelled)
+        return next((node.tunnel_port for node in tunnelled if node.id == node_id), 0)
 
     # ---- all nodes, by a manager
 

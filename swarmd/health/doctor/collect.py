@@ -16,13 +16,14 @@ from swarmd.dataplane.dns.packets import ARE_YOU_THERE
 from swarmd.dataplane.dns.upstreams import ENGINE_CONFIG
 from swarmd.dataplane.overlay.apply import look_at_host
 from swarmd.dataplane.overlay.host_ranges import host_subnets
+from swarmd.dataplane.overlay.pairs import Pairs
 from swarmd.defaults import NODE_PORT, VXLAN_PORT
 from swarmd.errors import EngineError
 from swarmd.health.doctor.facts import HostFacts, Room, Taken
-from swarmd.health.doctor.firewall import VRRP, active_zones, has_engine_rules
-from swarmd.health.doctor.host_findings import PACKAGES, ROUTE_PORTS, ports
+from swarmd.health.doctor.firewall import active_zones, has_engine_rules
+from swarmd.health.doctor.host_findings import PACKAGES, list_needed_ports, ports
 from swarmd.health.doctor.limits import limits
-from swarmd.health.doctor.nftables import read_drops
+from swarmd.health.doctor.nftables import Packet, read_drops
 from swarmd.linux.memory_files import proxy_root_for, vrrp_root_for
 from swarmd.model.cluster import DEFAULT_ADDR_POOL
 from swarmd.model.networking.devices import BRIDGE_PREFIX, CONTAINER_BRIDGE, TUNNEL, VXLAN_PREFIX
@@ -58,13 +59,38 @@ _DNS_ATTEMPTS = 2
 _DNS_TIMEOUT_S = Seconds(1.5)
 
 
+class Traffic(msgspec.Struct, frozen=True):
+    """How the traffic of the other nodes reaches a node."""
+
+    node_port: int = NODE_PORT
+    pairs: Pairs = Pairs()
+    has_encrypted_networks: bool = False
+
+    @property
+    def has_plain_peers(self) -> bool:
+        """Whether VXLAN may arrive outside the tunnel."""
+        return bool(self.pairs.plain) or not self.pairs.partners
+
+    def list_tunnelled(self, overlay_port: int) -> list[Packet]:
+        """Return the kinds of VXLAN packets that arrive through the tunnel."""
+        families = set()
+        if self.has_encrypted_networks:
+            families.add("ip6")
+        if self.pairs.partners:
+            families.add(self.pairs.family)
+        return [Packet("udp", overlay_port, TUNNEL, family=family) for family in sorted(families)]
+
+
+_NO_TRAFFIC = Traffic()
+
+
 async def collect_facts(
     engine: Engine,
     kernel: Kernel,
     state_dir: str,
     name_servers: Sequence[str],
     overlay_port: int | None = None,
-    node_port: int = NODE_PORT,
+    traffic: Traffic = _NO_TRAFFIC,
 ) -> HostFacts:
     """Collect this host's facts.
 
@@ -73,7 +99,7 @@ async def collect_facts(
     async with asyncio.TaskGroup() as group:
         dns_check = group.create_task(silent(name_servers))
         host_facts = group.create_task(
-            _gather_facts(engine, kernel, state_dir, overlay_port, node_port)
+            _gather_facts(engine, kernel, state_dir, overlay_port, traffic)
         )
     return msgspec.structs.replace(host_facts.result(), silent_servers=dns_check.result())
 
@@ -95,7 +121,11 @@ async def _is_answering(server: str, ask: Forward) -> bool:
 
 
 async def _gather_facts(
-    engine: Engine, kernel: Kernel, state_dir: str, overlay_port: int | None, node_port: int
+    engine: Engine,
+    kernel: Kernel,
+    state_dir: str,
+    overlay_port: int | None,
+    traffic: Traffic,
 ) -> HostFacts:
     info: EngineInfo | None = None
     engine_error = ""
@@ -109,34 +139,26 @@ async def _gather_facts(
         kernel, "timedatectl", "show", "-p", "NTPSynchronized", "--value"
     )
     tunnel_port, silent_tunnels = tunnels(await _read_output(kernel, "wg", "show", TUNNEL, "dump"))
-    needed_ports = (*ports(overlay_port or VXLAN_PORT, node_port), *filter(None, [tunnel_port]))
-    has_proxy = proxy_root_for(state_dir).exists()
-    needed_ports += ROUTE_PORTS if has_proxy else ()
-    has_vrrp = vrrp_root_for(state_dir).exists()
-    needed_ports += (VRRP,) if has_vrrp else ()
-    tunnelled_port = (overlay_port or VXLAN_PORT) if tunnel_port else 0
     ruleset = await _read_output(kernel, "nft", "-j", "list", "ruleset")
-    return HostFacts(
+    facts = HostFacts(
         engine=info,
         engine_error=engine_error,
         missing_commands=missing_commands,
         missing_features=() if missing_commands else await missing_features(kernel),
         nft_version=await _read_output(kernel, "nft", "--version"),
         rules=rules,
-        drops=read_drops(
-            ruleset, needed_ports, has_iptables=bool(rules), tunnelled_port=tunnelled_port
-        ),
         firewalld=await _read_firewalld_zones(kernel),
         has_ufw="ufw-user-input" in rules,
-        has_proxy=has_proxy,
-        has_vrrp=has_vrrp,
+        has_proxy=proxy_root_for(state_dir).exists(),
+        has_vrrp=vrrp_root_for(state_dir).exists(),
         is_forwarding=info is None or _is_forwarding(),
         has_strict_mark_filter=_has_strict_mark_filter(),
         has_route_out=await _has_route_out(kernel),
         taken=() if missing_commands else await _list_used_ports(kernel, overlay_port),
         overlay_port=overlay_port or VXLAN_PORT,
-        node_port=node_port,
+        node_port=traffic.node_port,
         tunnel_port=tunnel_port,
+        has_plain_peers=traffic.has_plain_peers,
         silent_tunnels=silent_tunnels,
         rooms=tuple(
             _measure_folders(
@@ -151,6 +173,11 @@ async def _gather_facts(
         if overlay_port or missing_commands
         else pool_holder(await _list_host_subnets(kernel)),
     )
+    tunnelled = traffic.list_tunnelled(facts.overlay_port)
+    drops = read_drops(
+        ruleset, list_needed_ports(facts), has_iptables=bool(rules), tunnelled=tunnelled
+    )
+    return msgspec.structs.replace(facts, drops=drops)
 
 
 async def _has_route_out(kernel: Kernel) -> bool | None:

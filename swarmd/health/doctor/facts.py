@@ -81,7 +81,7 @@ class Drops(msgspec.Struct, frozen=True, kw_only=True):
     names: str = ""
     #: the chain that blocks containers' traffic to other hosts
     outwards: str = ""
-    #: the chain that blocks VXLAN inside the WireGuard link, where it travels over IPv6
+    #: the chain that blocks VXLAN inside the WireGuard link
     encrypted: str = ""
     #: the rules could not be parsed, so nothing is known
     is_unreadable: bool = False
@@ -128,8 +128,10 @@ class HostFacts(msgspec.Struct, frozen=True, kw_only=True):
     is_clock_kept: bool | None = None
     #: How many name servers /etc/resolv.conf lists.
     name_servers: int = 1
-    #: the WireGuard port, "51820/udp"; empty while the node is in no encrypted network
+    #: the WireGuard port, "51820/udp"; empty while the node has no tunnel
     tunnel_port: _PortOrEmpty = ""
+    #: False if the node exchanges VXLAN with all other nodes only through its tunnel.
+    has_plain_peers: bool = True
     #: The endpoints, such as "192.0.2.1:51820", of nodes that have never answered encrypted
     #: traffic.
     silent_tunnels: tuple[str, ...] = ()
@@ -179,6 +181,8 @@ class Reach(msgspec.Struct, frozen=True, kw_only=True):
     has_tcp: bool | None = None
     #: The size of the largest answered ping if the full one was lost, or 0 if not measured.
     largest_bytes: int = 0
+    #: The other node's WireGuard port if the pings took the tunnel, or else 0.
+    tunnel_port: int = 0
 
 
 class Examined(msgspec.Struct, frozen=True, kw_only=True):

@@ -12,7 +12,7 @@ from collections.abc import Iterator, Mapping, Sequence
 
 import msgspec
 
-from swarmd.model.networking.devices import BRIDGE_PREFIX, VRRP_PROTOCOL
+from swarmd.model.networking.devices import BRIDGE_PREFIX, TUNNEL, VRRP_PROTOCOL
 
 #: Stands for VRRP in lists of ports, although that protocol has no ports.
 VRRP = "0/vrrp"
@@ -21,8 +21,8 @@ _VERDICTS = {"ACCEPT": True, "DROP": False, "REJECT": False}
 _MAX_JUMP_DEPTH = 20
 #: Longer lines are refused, because `shlex` needs minutes for a word of some megabytes.
 _MAX_LINE_CHARS = 8192
-#: Interfaces that carry no traffic from other nodes: loopback and those of containers.
-INWARD = re.compile(r"lo|docker.*|br-.*|swb.*|veth.*|virbr.*|lxc.*|lxd.*")
+#: Interfaces whose rules open no port to other nodes: loopback, the tunnel, and those of containers.
+INWARD = re.compile(rf"lo|docker.*|br-.*|swb.*|{TUNNEL}|veth.*|virbr.*|lxc.*|lxd.*")
 #: The ports that each of firewalld's predefined services opens.
 _SERVICES = {
     "docker-swarm": ("2377/tcp", "7946/udp", "4789/udp"),

@@ -67,6 +67,24 @@ def ports(overlay_port: int = VXLAN_PORT, node_port: int = NODE_PORT) -> tuple[s
     return f"{node_port}/tcp", f"{GOSSIP_PORT}/udp", f"{overlay_port}/udp"
 
 
+def list_needed_ports(facts: HostFacts) -> list[str]:
+    """Return the ports that this host's firewall must open.
+
+    swarmd has iptables accept what arrives through the tunnel.  It cannot do that with firewalld,
+    where the overlays' port must therefore stay open.
+    """
+    needed = list(ports(facts.overlay_port, facts.node_port))
+    if not (facts.has_plain_peers or facts.firewalld):
+        needed.remove(f"{facts.overlay_port}/udp")
+    if facts.tunnel_port:
+        needed.append(facts.tunnel_port)
+    if facts.has_proxy:
+        needed += ROUTE_PORTS
+    if facts.has_vrrp:
+        needed.append(VRRP)
+    return needed
+
+
 def findings(facts: HostFacts, node_id: str = "") -> list[Finding]:
     """Return the findings for one host, problems before warnings."""
     check_networks = partial(_check_networks, node_id=node_id)
@@ -178,9 +196,7 @@ def _check_ports(facts: HostFacts) -> Iterator[Finding]:
             f"{taken.program} has port {taken.port}, which swarmd needs: stop that program"
             f"{_PORT_ALTERNATIVES.get(taken.port, _OTHER_OVERLAY_PORT)}.",
         )
-    needed_ports = (*ports(facts.overlay_port, facts.node_port), *filter(None, [facts.tunnel_port]))
-    needed_ports += ROUTE_PORTS if facts.has_proxy else ()
-    needed_ports += (VRRP,) if facts.has_vrrp else ()
+    needed_ports = list_needed_ports(facts)
     try:
         if facts.firewalld:
             closed_ports = closed_by_firewalld(facts.firewalld, needed_ports)
@@ -288,7 +304,8 @@ def _make_insert_command(chain: str, *conditions: str) -> str:
 def _check_tunnel(facts: HostFacts) -> Iterator[Finding]:
     if chain := facts.drops.encrypted:
         yield _problem(
-            f"The chain `{chain}` of nftables drops the traffic of encrypted networks. {_PERSIST_RULES}",
+            f"The chain `{chain}` of nftables drops the traffic that arrives through the tunnel. "
+            f"{_PERSIST_RULES}",
             _make_insert_command(chain, f"iifname {TUNNEL} udp dport {facts.overlay_port}"),
         )
     if facts.silent_tunnels:

@@ -14,7 +14,7 @@ import msgspec
 
 from swarmd.health.doctor.facts import Drops
 from swarmd.health.doctor.firewall import INWARD, name_protocol
-from swarmd.model.networking.devices import BRIDGE_PREFIX, RESOLVER_PORT, TUNNEL
+from swarmd.model.networking.devices import BRIDGE_PREFIX, RESOLVER_PORT
 
 Json: TypeAlias = Any
 #: Family, table and chain, as `nft` takes them.
@@ -193,7 +193,8 @@ def _match_condition(
 def _match_link(link: str, names: Sequence[str]) -> bool | _Match:
     """Match an interface.  An empty `link` stands for the host's network card.
 
-    The card's name is unknown, so it may be any name that is not loopback's or a container's.
+    The card's name is unknown, so it may be any name that is not loopback's, the tunnel's or a
+    container's.
     """
     if not link and not all(map(INWARD.fullmatch, names)):
         return _Match.SOME
@@ -207,30 +208,30 @@ def _has_port(value: Json, port: int) -> bool:
     return bool(value == port)
 
 
-def drops_of(tables: Tables, ports: Iterable[str], tunnelled_port: int = 0) -> Drops:
+def drops_of(tables: Tables, ports: Iterable[str], tunnelled: Iterable[Packet] = ()) -> Drops:
     """Find the chains that drop swarm traffic, given the nodes' ports ("2377/tcp").
 
-    `tunnelled_port` is the VXLAN port if the node has a WireGuard link.
+    `tunnelled` has the kinds of VXLAN packets that arrive through the WireGuard link.
     """
     blocking_chains = {}
     for port in ports:
         number, _, protocol = port.partition("/")
         blocking_chains[port] = tables.dropping("input", Packet(protocol, int(number)))
     link = f"{BRIDGE_PREFIX}1"
-    encrypted_packet = Packet("udp", tunnelled_port, comes_by=TUNNEL, family="ip6")
+    tunnel_chains = (tables.dropping("input", packet) for packet in tunnelled)
     return Drops(
         ports={port: chain for port, chain in blocking_chains.items() if chain},
         names=tables.dropping("input", Packet("udp", RESOLVER_PORT, comes_by=link)),
         outwards=tables.dropping("forward", Packet("tcp", 443, comes_by=link)),
-        encrypted=tables.dropping("input", encrypted_packet) if tunnelled_port else "",
+        encrypted=next(filter(None, tunnel_chains), ""),
     )
 
 
 def read_drops(
-    listing: str, ports: Iterable[str], *, has_iptables: bool, tunnelled_port: int = 0
+    listing: str, ports: Iterable[str], *, has_iptables: bool, tunnelled: Iterable[Packet] = ()
 ) -> Drops:
     """Call `drops_of` for a listing.  Its format varies with nft's version, and may be unreadable."""
     try:
-        return drops_of(Tables(listing, has_iptables=has_iptables), ports, tunnelled_port)
+        return drops_of(Tables(listing, has_iptables=has_iptables), ports, tunnelled)
     except (ValueError, TypeError, LookupError, AttributeError, RecursionError):
         return Drops(is_unreadable=True)

@@ -20,8 +20,10 @@ from swarmd.model.node_steps import QUORUM_STEPS, advise_joining, advise_leaving
 
 #: A larger offset between clocks harms certificates and logs.
 _MAX_CLOCK_OFFSET_S = 5.0
-#: The bytes that encryption adds to a packet: WireGuard's headers, and the longer IPv6 header.
-_ENCRYPTION_BYTES = 100
+#: The bytes that WireGuard's headers add to a packet.
+_TUNNEL_BYTES = 80
+#: The frames of an encrypted network travel over IPv6, whose header is this much longer.
+_IPV6_BYTES = 20
 _NO_LEADER = (
     "The swarm has no leader, so nothing can be changed: more than half of the managers must answer "
     "one another"
@@ -173,22 +175,20 @@ def _describe_path_problem(node: Answered, reach: Reach, broken: AbstractSet[str
 
     `broken` are the nodes that could not set up their networks, which looks like a closed port.
     """
-    overlay_port = node.examined.host.overlay_port if node.examined else 0
+    udp_port = reach.tunnel_port or (node.examined.host.overlay_port if node.examined else 0)
     if reach.port_error:
         return _describe_port_problem(reach.port_error, reach.port)
     if not reach.is_heard:
         return "gossip does not arrive; open 7946/udp."
     if reach.small is False:  # even a small ping was lost; None would mean that none was tried
-        advice = f"open {overlay_port}/udp"
+        advice = f"open {udp_port}/udp"
         if broken & {node.node_id, reach.node_id}:
-            advice = (
-                f"fix the hosts' own problems first, then check that {overlay_port}/udp is open"
-            )
+            advice = f"fix the hosts' own problems first, then check that {udp_port}/udp is open"
         return f"no packet of the overlay networks comes back; {advice}."
     if reach.full is False:  # only a ping of the full MTU was lost
         return (
             f"small packets of the overlay networks come back, those of {reach.full_bytes} bytes do "
-            f"not: the path's MTU is below the network card's. {_advise_lower_mtu(reach.largest_bytes)}"
+            f"not: the path's MTU is below the network card's. {_advise_lower_mtu(reach)}"
         )
     if reach.has_tcp is False:
         return (
@@ -200,13 +200,17 @@ def _describe_path_problem(node: Answered, reach: Reach, broken: AbstractSet[str
     return ""
 
 
-def _advise_lower_mtu(largest_bytes: int) -> str:
-    """Return the advice for a path that carries overlay packets up to this size."""
+def _advise_lower_mtu(reach: Reach) -> str:
+    """Return the advice for a path that carries only small packets of the overlays."""
+    largest_bytes = reach.largest_bytes
     if not largest_bytes:  # An older swarmd does not measure it.
         return "Lower the card's MTU to the path's."
+    encrypted_bytes = largest_bytes - _IPV6_BYTES
+    if not reach.tunnel_port:  # or else the measurement includes the tunnel
+        encrypted_bytes -= _TUNNEL_BYTES
     return (
         f"Lower the card's MTU, or create all networks with `--opt {MTU_OPTION}={largest_bytes}`, "
-        f"the ingress network too. Encrypted ones need {largest_bytes - _ENCRYPTION_BYTES}."
+        f"the ingress network too. Encrypted ones need {encrypted_bytes}."
     )
 
 

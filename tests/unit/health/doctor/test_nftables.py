@@ -2,8 +2,12 @@
 
 import pytest
 
+from swarmd.dataplane.overlay.pairs import Pairs
+from swarmd.health.doctor.collect import Traffic
 from swarmd.health.doctor.facts import Drops
 from swarmd.health.doctor.nftables import Tables, drops_of, read_drops
+from swarmd.model.ids import NodeID
+from swarmd.model.networking.dataplane import PlaneNode
 from tests.unit.health.doctor.helpers.nftables import (
     ACCEPT,
     DROP,
@@ -88,6 +92,9 @@ def test_a_listing_that_cannot_be_parsed_is_reported(listing: str) -> None:
     assert read_drops(listing, PORTS, has_iptables=False) == Drops(is_unreadable=True)
 
 
+OF_ENCRYPTED_NETWORKS = Traffic(has_encrypted_networks=True).list_tunnelled(4789)
+
+
 @pytest.mark.parametrize(
     ("rule", "chain"),
     [
@@ -101,10 +108,32 @@ def test_a_listing_that_cannot_be_parsed_is_reported(listing: str) -> None:
 )
 def test_encrypted_frames_arrive_over_ipv6_and_on_their_own_link(rule: object, chain: str) -> None:
     host = Tables(tables(rule), has_iptables=True)
-    assert drops_of(host, PORTS, 4789).encrypted == chain
+    assert drops_of(host, PORTS, OF_ENCRYPTED_NETWORKS).encrypted == chain
     assert drops_of(host, PORTS).encrypted == ""
 
 
 def test_an_ipv6_table_drops_only_encrypted_frames() -> None:
     host = Tables(tables(table="own").replace('"inet"', '"ip6"'), has_iptables=True)
-    assert drops_of(host, PORTS, 4789) == Drops(encrypted="ip6 own input")
+    assert drops_of(host, PORTS, OF_ENCRYPTED_NETWORKS) == Drops(encrypted="ip6 own input")
+
+
+@pytest.mark.parametrize(
+    ("rule", "chain"),
+    [
+        ([SENDER, port(SWARM), ACCEPT], ""),
+        ([meta("iifname", "swg0"), port(4789), ACCEPT], ""),
+        ([meta("nfproto", "ipv6"), ACCEPT], "inet filter input"),
+        ([meta("iifname", "eth1"), port(SWARM), ACCEPT], "inet filter input"),
+    ],
+)
+def test_the_frames_of_an_ipv4_pair_arrive_on_that_link_over_ipv4(rule: object, chain: str) -> None:
+    partner = PlaneNode(id=NodeID("b"), data_path="192.0.2.2")
+    traffic = Traffic(pairs=Pairs(address="192.0.2.1", partners=(partner,)))
+    host = Tables(tables(rule), has_iptables=True)
+    assert not traffic.has_plain_peers
+    assert drops_of(host, PORTS, traffic.list_tunnelled(4789)).encrypted == chain
+
+
+def test_a_rule_for_the_tunnel_opens_no_port_of_the_card() -> None:
+    host = Tables(tables([meta("iifname", "swg0"), ACCEPT]), has_iptables=True)
+    assert drops_of(host, ["51820/udp"]).ports == {"51820/udp": "inet filter input"}
