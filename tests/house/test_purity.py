@@ -48,7 +48,7 @@ IO = {
         "status token up_git user user_context app app_catalogue"
     ),
     "cli.commands.daily": "attach config execute forward overrides run target terminal",
-    "cli.commands.hosts": "checkout installed remote rolling source",
+    "cli.commands.hosts": "checkout installed remote rolling source tunnels",
     "cli.commands.service": "create flags",
     "cli.commands.stack": "deploy files from_git",
     "cli.commands.swarm": "flags",

@@ -79,7 +79,7 @@ def _parse_days(text: str) -> int:
 @click.option(
     "--encrypted-port",
     type=Parsed("port", _parse_port),
-    help="UDP port for the swarm's encrypted networks (default 51820)",
+    help="UDP port for the encrypted traffic between nodes (default 51820)",
 )
 @click.option(
     "--kept-logs-size",

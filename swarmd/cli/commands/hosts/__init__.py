@@ -12,6 +12,8 @@ joining   decides which hosts can join, by which address, and which become manag
 _first_address  chooses the address of a host that forms a swarm alone
 _links          a host's network interfaces, and whether one certainly leads to other hosts
 turns     decides the order of hosts, and whether the swarm can spare a host
+tunnel_ends  finds why hosts cannot encrypt the traffic between them
+tunnels   tests that on the hosts, also for a take-over
 remote    runs scripts on a host as root, and waits
 add       `node add`
 finishing the last steps of `node add`, which a take-over shares

@@ -6,15 +6,17 @@ interruption.  The join token travels only in the bodies of API requests, inside
 
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
-from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
+from ipaddress import IPv4Network, IPv6Network, ip_network
 from typing import Any
 
 import click
 
 from swarmd.cli.command import Parsed, Session, command, repeated, switch
-from swarmd.cli.commands.hosts import finishing, joining, remote, turns
+from swarmd.cli.commands.hosts import finishing, joining, remote, tunnels, turns
 from swarmd.cli.commands.hosts._first_address import choose_first_address
 from swarmd.cli.commands.hosts.facts import Facts, Package, package_for
+from swarmd.cli.commands.hosts.tunnel_ends import End
+from swarmd.cli.flags.settings import setting_labels
 from swarmd.client import named_swarms, remembered, ssh
 from swarmd.client.http import ApiError, Client, Json, SwarmHost, resolve_host
 from swarmd.client.manager_choice import Record
@@ -23,14 +25,11 @@ from swarmd.defaults import API_HOST, LISTEN_ADDRESS
 from swarmd.errors import InvalidArgumentError, PreconditionError
 from swarmd.lib.advice import Advice, NextStep
 from swarmd.lib.printable import one_line
+from swarmd.model.networking.encryption import WAY_OUT
 from swarmd.model.node_steps import advise_promoting
 from swarmd.model.routing.routes import PROXY
-from swarmd.model.settings import WITNESS
+from swarmd.model.settings import ENCRYPT_DATA, WITNESS, read_encryption
 
-_PUBLIC_NOTE = (
-    "Nodes will talk by public addresses. Open 4789/udp only to the other nodes, and see "
-    "'Encrypted networks' in docs/reference/networking.md."
-)
 _TIMEOUT_S = 120.0
 
 
@@ -53,6 +52,11 @@ def _parse_subnet(text: str) -> IPv4Network | IPv6Network:
     help="Number of managers that the swarm should have (default 3, or 1 with fewer hosts)",
 )
 @click.option("--new-swarm", metavar="NAME", help="Form a further swarm, and give it this name")
+@switch(
+    "--encrypt-data",
+    default=None,
+    text="For a new swarm: encrypt the traffic between all nodes, or with =false between none",
+)
 @switch("--witness", text="Make managers of the hosts that only vote, and run no task")
 @switch("--take-over", text="Move the Docker swarm of these hosts to swarmd, with all that it has")
 @switch("-y", "--yes", text="With --take-over: do not ask")
@@ -63,10 +67,11 @@ def add(session: Session, args: list[str], /, **flags: Any) -> int:
     All hosts are checked before anything changes.  After an interruption, run it again.
     """
     names = list(dict.fromkeys(arg.removeprefix("ssh://") for arg in args))
+    swarm_labels = setting_labels("swarm", {"encrypt_data": flags["encrypt_data"]})
     if flags.get("take_over"):
         from swarmd.cli.commands.swarm_mode.take_over import take_over  # noqa: PLC0415 - slow to import
 
-        return take_over(session, names, flags)
+        return take_over(session, names, flags, swarm_labels)
     manager = _find_current_manager(session, flags.get("new_swarm"))
     hosts, packages = _check_hosts(names, manager, flags)
     member_ids = _list_member_ids(manager, hosts)
@@ -74,10 +79,19 @@ def add(session: Session, args: list[str], /, **flags: Any) -> int:
     founder = next((host for host in hosts if host.members), hosts[0])
     swarm = manager or Client(remote.url(founder.name))
     nodes = swarm.list("/nodes") if member_ids else []
+    if member_ids:
+        _check_setting(swarm, swarm_labels)
     is_witness = flags.get("witness", False)
     if is_witness:
         _announce_witnesses(nodes, hosts, len(new_hosts), flags["managers"])
     addresses = _choose_addresses(hosts, new_hosts, nodes, flags["subnet"])
+    new_ends = [
+        End(host.name, addresses[host.name], gets_tools=bool(host.architecture))
+        for host in new_hosts
+    ]
+    logins = {host.node_id: host.name for host in hosts}
+    members = list(tunnels.list_members(nodes, logins, gets_tools=False))
+    _check_tunnels(new_ends, members, swarm if member_ids else None, swarm_labels)
     manager_host = resolve_host(swarm.host)
     for host in hosts:
         join_text = (
@@ -91,8 +105,6 @@ def add(session: Session, args: list[str], /, **flags: Any) -> int:
         remote.say(f"{host.name}: {plan_text}")
         if warning := joining.describe_old_engine(host):
             remote.say(warning)
-    if any(ip_address(address).is_global for address in addresses.values()):
-        remote.say(_PUBLIC_NOTE)
     if flags["dry_run"]:
         click.echo(remote.UNCHANGED)
         return 0
@@ -100,7 +112,9 @@ def add(session: Session, args: list[str], /, **flags: Any) -> int:
         _prepare(host, package_for(host, packages[host.name]) if host in new_hosts else None)
     for host in new_hosts:
         swarm_to_join = None if host == founder and not member_ids else swarm
-        _form_or_join(host.name, addresses[host.name], swarm_to_join, is_witness=is_witness)
+        _form_or_join(
+            host.name, addresses[host.name], swarm_to_join, swarm_labels, is_witness=is_witness
+        )
     names_by_node_id = {
         Client(remote.url(name)).get("/info")["Swarm"]["NodeID"]: name for name in names
     }
@@ -109,6 +123,35 @@ def add(session: Session, args: list[str], /, **flags: Any) -> int:
     if manager is None or _has_lost_first_host(swarm):
         _remember(swarm, flags.get("new_swarm") or session.swarm or named_swarms.DEFAULT)
     return finishing.examine(swarm, names_by_node_id, finishing.SETTLING_S if new_hosts else 0)
+
+
+def _check_setting(swarm: Client, swarm_labels: Mapping[str, str]) -> None:
+    """Raise PreconditionError if `--encrypt-data` would change a swarm that exists."""
+    if swarm_labels and read_encryption(swarm_labels) is not tunnels.fetch_encryption(swarm):
+        host = resolve_host(swarm.host)
+        if swarm_labels[ENCRYPT_DATA] == "yes":
+            update = ("swarmd", "-H", host, "swarm", "update", "--encrypt-data")
+        else:
+            update = ("swarmd", "-H", host, "swarm", "update", "--encrypt-data=false")
+        raise PreconditionError(f"the swarm exists already, without {update[-1]}").with_steps(
+            NextStep("keep its setting, leave that flag out"),
+            NextStep("change it for all nodes", update, then=(NextStep("run this command again"),)),
+        )
+
+
+def _check_tunnels(
+    new_ends: Sequence[End],
+    members: Sequence[End],
+    swarm: Client | None,
+    swarm_labels: Mapping[str, str],
+) -> None:
+    """Refuse hosts that would have to encrypt, and cannot.  `swarm` is None if they form one."""
+    if not new_ends:
+        return
+    encryption = tunnels.fetch_encryption(swarm) if swarm else read_encryption(swarm_labels)
+    if pairs := tunnels.find_pairs(new_ends, members, encryption):
+        services = swarm.list("/services") if swarm else []
+        remote.refuse(tunnels.check(pairs, services, WAY_OUT if swarm else tunnels.WAY_OUT_BY_FLAG))
 
 
 def _announce_witnesses(
@@ -241,20 +284,25 @@ def _prepare(host: Facts, package: Package | None) -> None:
 
 
 def _form_or_join(
-    name: str, address: str, swarm: Client | None, *, is_witness: bool = False
+    name: str,
+    address: str,
+    swarm: Client | None,
+    swarm_labels: Mapping[str, str],
+    *,
+    is_witness: bool = False,
 ) -> None:
-    """Form a swarm if `swarm` is None, or else join it.
+    """Form a swarm with `swarm_labels` if `swarm` is None, or else join it.
 
     The host joins as a worker, so that a failure halfway does not cost the quorum.
     """
     client = Client(remote.url(name))
     listen = LISTEN_ADDRESS.replace("0.0.0.0", "[::]") if ":" in address else LISTEN_ADDRESS  # noqa: S104
-    request = {"ListenAddr": listen, "AdvertiseAddr": address}
+    request: Json = {"ListenAddr": listen, "AdvertiseAddr": address}
     if is_witness:
         request["Availability"] = "drain"
     try:
         if swarm is None:
-            client.post("/swarm/init", request)
+            client.post("/swarm/init", request | {"Spec": {"Labels": swarm_labels}})
         else:
             token = swarm.get("/swarm")["JoinTokens"]["Worker"]
             managers = _manager_addresses(swarm.list("/nodes"))

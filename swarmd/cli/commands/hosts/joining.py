@@ -173,7 +173,7 @@ def candidates(
     """Return each host's addresses, the best first.  `known` are those of the swarm's managers.
 
     The best address shares a subnet with a manager.  After that, IPv4 comes before IPv6, and
-    private addresses before public ones, since overlay networks are not encrypted.  Public ones
+    private addresses before public ones, between which traffic needs a tunnel.  Public ones
     come first if the managers have no others.  Then the subnet with the most other hosts wins, and
     then a physical network.  An address that two hosts have is left out.
 
@@ -234,7 +234,7 @@ def addresses(
     """
     chosen = {}
     problems = []
-    remedy = "open 2377/tcp, 7946/udp and 4789/udp between the hosts"
+    remedy = "open 2377/tcp, 7946/udp, 4789/udp and 51820/udp between the hosts"
     for name, offered_addresses in offered.items():
         peers = [peer for peer in reached if peer != name]
         reached_by_all = [

@@ -13,21 +13,26 @@ from typing import Any
 import click
 
 from swarmd.cli.command import Session, command, repeated, switch
-from swarmd.cli.commands.hosts import remote, turns
+from swarmd.cli.commands.hosts import remote, tunnels, turns
 from swarmd.cli.commands.hosts.facts import Facts, package_for
+from swarmd.cli.commands.hosts.tunnel_ends import End, Pair
 from swarmd.cli.commands.volume.drain import cancel_moves, follow_moves
 from swarmd.cli.commands.volume.operations import carry_out
 from swarmd.client import remembered, ssh
 from swarmd.client.http import Client, Json, filters, path
 from swarmd.client.nodes import fetch_node, refer_to_node
 from swarmd.client.operations import OPERATIONS
-from swarmd.client.polling import retry
+from swarmd.client.polling import Deadline, retry
 from swarmd.errors import InvalidArgumentError, PreconditionError, SwarmError, UnavailableError
 from swarmd.lib.printable import quote_word
+from swarmd.model.features import LEVEL_0_7
+from swarmd.model.networking.encryption import WAY_OUT
 from swarmd.model.storage.volumes import SHARED_HOME
 
 _BOOT_ID_FILE = Path("/proc/sys/kernel/random/boot_id")
 _REQUEST_TIMEOUT_S = 60.0
+#: After the last upgrade, the nodes need a moment to try their tunnels and to report a failure.
+_SWITCH_REPORT_S = 15.0
 
 
 def _add_rolling_flags(function: Callable[..., Any]) -> Callable[..., Any]:
@@ -80,6 +85,9 @@ def upgrade(session: Session, args: list[str], /, **flags: Any) -> None:
         else:
             pending_upgrades.append((node, host, package))
             problems.append(fleet.quorum_trouble(node))
+    pairs = fleet.find_encrypting_pairs(hosts)
+    if pending_upgrades:
+        problems += fleet.check_tunnels(pairs)
     remote.refuse(problems)
     for node, host, package in pending_upgrades:
         if flags["dry_run"]:
@@ -93,6 +101,8 @@ def upgrade(session: Session, args: list[str], /, **flags: Any) -> None:
             fleet.wait_for_node(node, host)
             fleet.wait_for_services()
         remote.say(f"{host.name}: runs swarmd {package.version}")
+    if pairs and not flags["dry_run"]:
+        fleet.wait_for_encryption(_SWITCH_REPORT_S if pending_upgrades else 0)
 
 
 @command("reboot", "[NODE...]", count=(0, None))
@@ -244,6 +254,56 @@ class _Fleet:
         """Return why the managers cannot spare the node now, or "" if they can."""
         nodes = self._client.list("/nodes")
         return turns.quorum_trouble(node, nodes, allows_outage=self.allows_outage)
+
+    def find_encrypting_pairs(self, hosts: Sequence[tuple[Json, Facts]]) -> list[Pair]:
+        """Return the pairs in which these hosts encrypt, once all nodes are upgraded."""
+        named_ids = {node["ID"] for node, _ in hosts}
+        other_nodes = (node for node in self._client.list("/nodes") if node["ID"] not in named_ids)
+        ends = [End(host.name, node["Status"]["Addr"], gets_tools=True) for node, host in hosts]
+        # The other nodes get `wg` with their own upgrade.
+        others = list(tunnels.list_members(other_nodes, {}, gets_tools=True))
+        return tunnels.find_pairs(ends, others, tunnels.fetch_encryption(self._client))
+
+    def check_tunnels(self, pairs: Sequence[Pair]) -> list[str]:
+        """Return why these pairs cannot encrypt."""
+        return tunnels.check(pairs, self._client.list("/services"), WAY_OUT) if pairs else []
+
+    def wait_for_encryption(self, quiet_s: float) -> None:
+        """Wait until `status` has reported no plain traffic for `quiet_s` seconds.
+
+        If older nodes are left, only say so.  Raises PreconditionError after `--timeout`.
+        """
+        if older_names := retry(self._list_older_nodes):
+            remote.say(
+                f"Traffic between nodes is not all encrypted until you have upgraded "
+                f"{', '.join(older_names)} too."
+            )
+            return
+        quiet_period = Deadline(quiet_s)
+
+        def trouble() -> str:
+            nonlocal quiet_period
+            for problem in self._client.list("/swarmd/problems"):
+                if problem["Key"] == "encryption":
+                    quiet_period = Deadline(quiet_s)
+                    return f"{problem['Title']}: {problem['Cause']}"
+            return "" if quiet_period.has_passed else "the nodes still try their tunnels"
+
+        remote.say("Waiting until the nodes encrypt the traffic between them.")
+        try:
+            remote.wait(trouble, self._flags["timeout"] + quiet_s)
+        except UnavailableError as error:
+            raise PreconditionError(f"The nodes are upgraded. But {error}") from error
+
+    def _list_older_nodes(self) -> list[str]:
+        """Return the names of the ready nodes whose version does not encrypt by default."""
+        versions = (self._client.find("/swarmd/versions") or {}).get("Nodes", {})
+        return [
+            turns.name_of(node)
+            for node in self._client.list("/nodes")
+            if node["Status"]["State"] == "ready"
+            and versions.get(node["ID"], {}).get("FeatureLevel", 0) < LEVEL_0_7
+        ]
 
     def stranded(self, node: Json, *, are_mirrors_moved: bool = False) -> dict[str, str]:
         """Return a message for each service that would be down while the node is away.

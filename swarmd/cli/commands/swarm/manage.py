@@ -29,7 +29,7 @@ _API_BIND_WAIT_S = 1.3
 _WIDEST_PRIVATE_PREFIX = 7
 _REACH_ADVICE = (
     "Give the address of a manager that is up, and allow this host to reach it on 2377/tcp, "
-    "7946/udp and 4789/udp."
+    "7946/udp, 4789/udp and 51820/udp."
 )
 _COPY_ADVICE = "Copy the whole command that 'swarmd swarm join-token worker' prints on a manager."
 _JOIN_ADVICE = {ErrorCode.INVALID_JOIN_TOKEN: _COPY_ADVICE, ErrorCode.UNREACHABLE: _REACH_ADVICE}

@@ -12,9 +12,10 @@ from dataclasses import dataclass, replace
 
 import msgspec
 
+from swarmd.cli.commands.hosts.tunnel_ends import list_pairs
 from swarmd.cli.commands.hosts.turns import name_of
 from swarmd.cli.commands.swarm_mode import _refusals, _slots
-from swarmd.cli.commands.swarm_mode._move_plan import describe_outage, format_date
+from swarmd.cli.commands.swarm_mode._move_plan import describe_outage, format_date, list_tunnel_ends
 from swarmd.cli.commands.swarm_mode._record import (
     NOWHERE,
     FormerNode,
@@ -33,7 +34,7 @@ from swarmd.model.node_steps import (
     advise_leaving,
     advise_removing,
 )
-from swarmd.model.settings import home_label, is_sticky
+from swarmd.model.settings import home_label, is_sticky, read_encryption
 from swarmd.model.spec import SECOND
 from swarmd.model.storage.volumes import (
     REPLICA_SUFFIX,
@@ -389,6 +390,13 @@ class _Planner:
             "swarmd's swarm is erased, with its history, routes, mirrors and schedules. "
             "`swarmd backup` saves its state. Volumes and backups stay."
         )
+        if list_pairs(
+            list_tunnel_ends(planned), read_encryption(swarm["Spec"].get("Labels") or {})
+        ):
+            yield (
+                "The traffic between the nodes is plain again: Docker encrypts only networks with "
+                "`--opt encrypted`, and never that of published ports."
+            )
         yield describe_outage(planned)
         yield f"Docker's certificates are valid until {format_date(self._record.expires_at)}."
 

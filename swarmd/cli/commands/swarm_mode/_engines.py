@@ -114,7 +114,6 @@ def read_host(login: str) -> DockerHost:
         expires_at=expires_at,
         # Skip the two /1 routes by which VPNs replace the default route.
         subnets=tuple(sorted({str(subnet) for subnet in ranges if subnet.prefixlen > 1})),
-        has_wireguard="wireguard" in answers,
         has_set_aside_swarm="aside" in answers,
         has_mounted_swarm="mounted" in answers,
     )

@@ -19,6 +19,7 @@ from msgspec.structs import replace
 from swarmd.api.writes.arrival import add_objects
 from swarmd.api.writes.swarm import check_spec
 from swarmd.api.writes.transaction import Transaction
+from swarmd.cli.commands.hosts.tunnel_ends import End, group_partners, list_pairs
 from swarmd.cli.commands.hosts.turns import name_of
 from swarmd.cli.commands.swarm_mode import _refusals, _slots
 from swarmd.cli.commands.swarm_mode._record import FormerNode, FormerService, Record
@@ -33,9 +34,10 @@ from swarmd.lib.advice import Advice
 from swarmd.model.cluster import DEFAULT_ADDR_POOL, Cluster, JoinSecrets
 from swarmd.model.ids import ClusterID, ConfigID, NodeID, SecretID
 from swarmd.model.names import registry_of
+from swarmd.model.networking.encryption import Encryption
 from swarmd.model.node import NodeDescription, NodeState, NodeStatus
 from swarmd.model.payload import Config, Payload, Secret
-from swarmd.model.settings import STICKY
+from swarmd.model.settings import STICKY, read_encryption
 from swarmd.model.storage.volumes import REPLICA_SUFFIX
 from swarmd.model.task import UNPLACED_STATES, TaskState
 from swarmd.ports import Timestamp
@@ -79,9 +81,15 @@ class MovePlan:
         return bool(self.settings["Spec"].get("EncryptionConfig", {}).get("AutoLockManagers"))
 
     @property
-    def is_encrypted(self) -> bool:
-        """Whether a network is encrypted."""
-        return any(_is_encrypted(network.spec) for network in self.arrival.networks)
+    def encryption(self) -> Encryption:
+        """The pairs of nodes that encrypt the traffic of all networks."""
+        return read_encryption(self.settings["Spec"].get("Labels") or {})
+
+    @property
+    def encrypted_networks(self) -> list[str]:
+        """The names of the networks that are encrypted between all nodes."""
+        specs = (network.spec for network in self.arrival.networks)
+        return [spec["Name"] for spec in specs if _is_encrypted(spec)]
 
 
 def plan_move(swarm: Json, lists: Lists, hosts: Sequence[DockerHost], now: Timestamp) -> MovePlan:
@@ -95,7 +103,6 @@ def plan_move(swarm: Json, lists: Lists, hosts: Sequence[DockerHost], now: Times
     if not refusals:
         refusals += _refusals.check_services(services, lists)
         refusals += _refusals.check_containers({host.login: host.inventory for host in hosts})
-        refusals += _check_encryption(arrival, hosts)
         refusals += rehearsal.run(settings, arrival)
     record = _build_record(swarm, lists, hosts, services, rehearsal)
     losses = _describe_losses(swarm, lists, hosts, services, rehearsal.list_renumbered(arrival))
@@ -106,6 +113,7 @@ def plan_move(swarm: Json, lists: Lists, hosts: Sequence[DockerHost], now: Times
             chain(_describe_data(services, record), rehearsal.describe_pins()),
         ),
         *_indent("These do not arrive:", losses),
+        *_describe_encryption(record, read_encryption(swarm["Spec"].get("Labels") or {})),
         describe_outage(record),
         (
             f"Docker's swarm is set aside, with its secrets. `swarmd swarm hand-back` returns to it "
@@ -268,14 +276,22 @@ def _is_encrypted(network: Json) -> bool:
     return "encrypted" in (network.get("Options") or {})
 
 
-def _check_encryption(arrival: Arrival, hosts: Sequence[DockerHost]) -> Iterator[str]:
-    names = [network.spec["Name"] for network in arrival.networks if _is_encrypted(network.spec)]
-    for host in hosts:
-        if names and not host.has_wireguard:
-            yield (
-                f"Network {names[0]} is encrypted, and {host.login} lacks WireGuard: install "
-                "wireguard-tools there, and wireguard-go if its kernel has none."
-            )
+def list_tunnel_ends(record: Record) -> list[End]:
+    """Return the nodes as ends of tunnels.  The package brings `wg` to each."""
+    return [
+        End(node.login, node.data_path, gets_tools=True) for node in record.nodes if node.data_path
+    ]
+
+
+def _describe_encryption(record: Record, encryption: Encryption) -> Iterator[str]:
+    if partners := group_partners(list_pairs(list_tunnel_ends(record), encryption)):
+        scope = "all traffic between the nodes"
+        if encryption is Encryption.PUBLIC:
+            scope = "the traffic between two nodes, unless both have private addresses"
+        yield (
+            f"swarmd encrypts {scope}. So {len(partners)} nodes use WireGuard. To do "
+            "without, give --encrypt-data=false."
+        )
 
 
 class _Rehearsal:
@@ -374,7 +390,7 @@ class _Rehearsal:
                 subnets=host.subnets,
                 data_path_address=host.data_path_address,
                 feature_level=FEATURE_LEVEL,
-                tunnel_key="stand-in",  # `_check_encryption` reports a missing key more clearly.
+                tunnel_key="stand-in",  # `take_over` checks WireGuard on the hosts.
                 holds_socket=True,
             )
             status = NodeStatus(state=NodeState.READY, addr=host.address, since=self._write.now)
@@ -440,6 +456,7 @@ def _build_record(
             availability=nodes_by_id[host.node_id]["Spec"]["Availability"],
             engine_root=host.info["DockerRootDir"],
             address=host.address,
+            data_path_address=host.data_path_address,
         )
         for host in hosts
         if host.node_id in nodes_by_id

@@ -68,6 +68,13 @@ class FormerNode(msgspec.Struct, frozen=True, kw_only=True):
     engine_root: str
     #: The address that the node advertises.
     address: str = ""
+    #: The address for the traffic of the overlays, if it was given one.
+    data_path_address: str = ""
+
+    @property
+    def data_path(self) -> str:
+        """The IP address to which the other nodes send the traffic of the overlays."""
+        return self.data_path_address or self.address
 
 
 class Shutdown(msgspec.Struct, frozen=True, kw_only=True):

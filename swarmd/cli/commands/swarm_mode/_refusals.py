@@ -39,7 +39,6 @@ class DockerHost:
     expires_at: int = 0
     #: The subnets of its interfaces, routes and name servers.
     subnets: tuple[str, ...] = ()
-    has_wireguard: bool = False
     has_set_aside_swarm: bool = False
     #: Whether the folder of its swarm is a mount point.
     has_mounted_swarm: bool = False

@@ -16,13 +16,12 @@ from swarmd.cli.commands.swarm_mode._record import (
     Record,
     Shutdown,
 )
-from swarmd.defaults import API_HOST, ENGINE_HOST, TUNNEL_PORT
+from swarmd.defaults import API_HOST, ENGINE_HOST
 from swarmd.model.labels import TASK_ID_LABEL
 from swarmd.model.names import NAMESPACE_LABEL
 
 #: Printed before the name of a container or a unit that did not start again.
 NOT_STARTED = "swarmd-not-started="
-PORT_IN_USE = "swarmd-port-in-use"
 
 #: The start of a script.  The lock makes the script wait for an earlier script that an interrupted
 #: command has left running.
@@ -66,18 +65,7 @@ units="docker.service docker.socket"
 for depth in 1 2 3; do units="$units $(systemctl show --value --property=RequiredBy,BoundBy,ConsistsOf -- $units)"; done
 printf 'swarmd.units=%s\n' "$(for unit in $(printf '%s\n' $units | sort -u | grep -Ev '^(docker\.|swarmd)|\.target$'); do
   ! systemctl is-active --quiet -- "$unit" || printf '%s ' "$unit"; done)"
-if command -v wg && [ -d /proc/sys/net/ipv6 ] &&
-  { command -v wireguard-go || unshare --net ip link add probe type wireguard; }; then echo; say wireguard yes; fi 2>/dev/null
 """
-#: A Perl script that sends this host's address to the other hosts for three seconds, and prints the
-#: addresses that it receives.
-_UDP_PROBE = f"""($me, @to) = @ARGV; $in = IO::Socket::IP->new(Proto => "udp", LocalPort => {TUNNEL_PORT},
-  LocalHost => $me =~ /:/ ? "::" : "0.0.0.0") or print "{PORT_IN_USE}\\n" and exit;
-for (1 .. 30) {{
-  for $to (@to) {{ $out = IO::Socket::IP->new(Proto => "udp", PeerHost => $to, PeerPort => {TUNNEL_PORT}) and $out->send($me) }}
-  while (IO::Select->new($in)->can_read(0)) {{ $in->recv($from, 64); print "$1\\n" if $from =~ /^([0-9a-f.:]+)$/ }}
-  select undef, undef, undef, 0.1;
-}}"""
 
 #: Moves an anonymous volume's files into a named one.  A running container keeps writing to them,
 #: and removing that container no longer deletes them.
@@ -146,16 +134,6 @@ printf '%s\\n' {logins} >{KEEPERS_FILE}; sync {KEEPERS_FILE} {FOLDER} {FOLDER}/.
 def survey(engine_root: str) -> str:
     """Print the facts about a host that Docker's API does not report, and change nothing."""
     return f"root={shlex.quote(engine_root)}{_SURVEY}"
-
-
-def probe_tunnel_port(address: str, others: Sequence[str]) -> str:
-    """Print the addresses of the hosts that reach this host's WireGuard port.
-
-    All hosts must run this script at the same time, because each both sends and listens.
-    """
-    return shlex.join(
-        ("perl", "-MIO::Socket::IP", "-MIO::Select", "-e", _UDP_PROBE, address, *others)
-    )
 
 
 def read_secrets(engine_root: str, container_id: str, secret_ids: Sequence[str]) -> str:

@@ -6,7 +6,7 @@ fails before swarmd has started any task, Docker's swarm is brought back.
 """
 
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
@@ -15,8 +15,9 @@ import msgspec
 
 import swarmd
 from swarmd.cli.command import Session, SeveralError
-from swarmd.cli.commands.hosts import finishing, joining, remote
+from swarmd.cli.commands.hosts import finishing, joining, remote, tunnels
 from swarmd.cli.commands.hosts.facts import Facts, Package, package_for
+from swarmd.cli.commands.hosts.tunnel_ends import check_end
 from swarmd.cli.commands.swarm_mode import (
     _addressing,
     _docker,
@@ -27,7 +28,7 @@ from swarmd.cli.commands.swarm_mode import (
     hand_back,
 )
 from swarmd.cli.commands.swarm_mode._engines import connect_engine, read_host
-from swarmd.cli.commands.swarm_mode._move_plan import MovePlan, plan_move
+from swarmd.cli.commands.swarm_mode._move_plan import MovePlan, list_tunnel_ends, plan_move
 from swarmd.cli.commands.swarm_mode._record import Record, Stage, digest_key
 from swarmd.cli.commands.swarm_mode._refusals import DockerHost
 from swarmd.cli.commands.swarm_mode._site import (
@@ -42,9 +43,10 @@ from swarmd.client import named_swarms
 from swarmd.client.docker_swarm import read_objects
 from swarmd.client.http import Client, Json
 from swarmd.client.polling import retry
-from swarmd.defaults import NODE_PORT, TUNNEL_PORT
+from swarmd.defaults import NODE_PORT
 from swarmd.errors import InvalidArgumentError, PreconditionError, SwarmError
 from swarmd.lib.printable import in_lines
+from swarmd.model.networking.encryption import Encryption
 
 _EXCLUDED_FLAGS = ("install_engine", "subnet", "managers", "witness")
 _GO_ON = (
@@ -60,9 +62,13 @@ class _Survey(NamedTuple):
     plan: MovePlan
     #: The digest of the unlock key.  It is empty without autolock.
     key_digest: str
+    #: The labels that the command's flags add to the swarm's own.
+    added_labels: Mapping[str, str]
 
 
-def take_over(session: Session, logins: Sequence[str], flags: Json) -> int:
+def take_over(
+    session: Session, logins: Sequence[str], flags: Json, swarm_labels: Mapping[str, str]
+) -> int:
     """Move the swarm, or go on with a move that was interrupted.  Returns the exit status."""
     if flag := next(filter(flags.get, _EXCLUDED_FLAGS), None):
         raise InvalidArgumentError(
@@ -92,9 +98,9 @@ def take_over(session: Session, logins: Sequence[str], flags: Json) -> int:
         facts, problems = remote.survey_all(logins)
         remote.refuse(problems)
     packages = _choose_packages(facts, flags["package"])
-    survey = _survey(logins)
+    survey = _survey(logins, swarm_labels)
     _addressing.check_name(name, survey.plan.record.swarm_id)
-    remote.refuse(list(_check_ports(survey)))
+    remote.refuse([*_check_ports(survey), *_check_tunnels(survey)])
     for line in survey.plan.lines:
         remote.say(line)
     for warning in filter(None, map(joining.describe_old_engine, facts)):
@@ -164,18 +170,24 @@ def _is_own_version(package_version: str) -> bool:
     return base_version == swarmd.__version__
 
 
-def _survey(logins: Sequence[str]) -> _Survey:
+def _survey(logins: Sequence[str], added_labels: Mapping[str, str]) -> _Survey:
     """Read Docker's swarm, and plan its move.  Raises SwarmError with each refusal."""
     hosts = run_on_each(read_host, logins)
     remote.refuse(list(_refusals.check_hosts(hosts)))
     manager_host = _refusals.choose_manager(hosts)
     assert manager_host is not None
     manager = connect_engine(manager_host.login)
-    swarm = manager.get("/swarm")
+    swarm = _fetch_swarm(manager, added_labels)
     lists = read_objects(manager)
     plan = plan_move(swarm, lists, hosts, time.time_ns())
     remote.refuse([*plan.refusals, *_secrets.check_templates(lists)])
-    return _Survey(hosts, lists, plan, _read_key_digest(manager, plan))
+    return _Survey(hosts, lists, plan, _read_key_digest(manager, plan), added_labels)
+
+
+def _fetch_swarm(manager: Client, added_labels: Mapping[str, str]) -> Json:
+    swarm: Json = manager.get("/swarm")
+    labels = {**(swarm["Spec"].get("Labels") or {}), **added_labels}
+    return swarm | {"Spec": swarm["Spec"] | {"Labels": labels}}
 
 
 def _read_key_digest(manager: Client, plan: MovePlan) -> str:
@@ -183,15 +195,11 @@ def _read_key_digest(manager: Client, plan: MovePlan) -> str:
 
 
 def _check_ports(survey: _Survey) -> Iterator[str]:
-    """Yield a refusal for each closed port that swarmd needs, and that Docker's swarm did not."""
+    """Yield a refusal for each closed control port.  Docker's workers need none."""
     hosts = survey.hosts
 
     def list_others(host: DockerHost) -> list[str]:
         return [other.address for other in hosts if other is not host]
-
-    def listen(host: DockerHost) -> list[str]:
-        script = _scripts.probe_tunnel_port(host.address, list_others(host))
-        return remote.run(host.login, script).split()
 
     reachable_addresses = run_on_each(
         lambda host: remote.reached(host.login, list_others(host)), hosts
@@ -202,16 +210,20 @@ def _check_ports(survey: _Survey) -> Iterator[str]:
                 f"{host.login} does not reach {address} on {NODE_PORT}/tcp: open that port between "
                 "all nodes, also the workers."
             )
-    if not (survey.plan.is_encrypted and hosts[1:]):
-        return
-    for host, heard_addresses in zip(hosts, run_on_each(listen, hosts), strict=True):
-        if _scripts.PORT_IN_USE in heard_addresses:
-            yield f"Encrypted networks need {TUNNEL_PORT}/udp, which is in use on {host.login}: free it."
-        elif missing := sorted(set(list_others(host)) - set(heard_addresses)):
-            yield (
-                f"{missing[0]} does not reach {host.login} on {TUNNEL_PORT}/udp: open that port "
-                "between all nodes, for the encrypted networks."
-            )
+
+
+def _check_tunnels(survey: _Survey) -> list[str]:
+    """Return why hosts cannot encrypt.  No later step tests that before the tasks start."""
+    plan = survey.plan
+    ends = list_tunnel_ends(plan.record)
+    if not plan.encrypted_networks:
+        pairs = tunnels.find_pairs(ends, (), plan.encryption)
+        return tunnels.check(pairs, survey.lists["services"], tunnels.WAY_OUT_BY_FLAG)
+    need = f"Network {plan.encrypted_networks[0]} is encrypted, so all nodes need their tunnels"
+    if pairs := tunnels.find_pairs(ends, (), Encryption.ALL):
+        return tunnels.check(pairs, survey.lists["services"], need)
+    problems = [problem for end in ends for problem in check_end(tunnels.survey(end), {})]
+    return [*problems, f"{need}."] if problems else []
 
 
 def _install(host: Facts, package: Package | None) -> None:
@@ -251,7 +263,7 @@ def _move(site: Site, shown_survey: _Survey) -> None:
     hosts = run_on_each(read_host, [node.login for node in site.record.nodes])
     manager = connect_engine(site.record.managers[0].login)
     lists = _as_before_pause(read_objects(manager), site.record)
-    plan = plan_move(manager.get("/swarm"), lists, hosts, time.time_ns())
+    plan = plan_move(_fetch_swarm(manager, shown_survey.added_labels), lists, hosts, time.time_ns())
     remote.refuse(plan.refusals)
     is_same = (
         plan.lines == shown_survey.plan.lines

@@ -113,8 +113,9 @@ def test_an_old_engine_that_a_host_has_is_named(
     monkeypatch.setattr(remote, "survey_all", lambda _: ([host], []))
     monkeypatch.setattr(take_over, "read_newest_record", lambda _: None)
     monkeypatch.setattr(take_over, "_choose_packages", lambda *_: {})
-    monkeypatch.setattr(take_over, "_survey", lambda _: SimpleNamespace(plan=Listed().plan_move()))
+    monkeypatch.setattr(take_over, "_survey", lambda *_: SimpleNamespace(plan=Listed().plan_move()))
     monkeypatch.setattr(take_over, "_check_ports", lambda _: ())
+    monkeypatch.setattr(take_over, "_check_tunnels", lambda _: ())
     ran = cli("node", "add", *flags, "--dry-run", "h")
     assert (ran.code, f"DOCKER_API_VERSION={api}" in ran.out) == (0, is_warned)
 

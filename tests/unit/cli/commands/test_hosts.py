@@ -42,7 +42,7 @@ def node(name: str, role: str = "manager", *, up: bool = True, leads: bool = Fal
     return {
         "ID": name,
         "Spec": {"Role": role},
-        "Status": {"State": "ready" if up else "down"},
+        "Status": {"State": "ready" if up else "down", "Addr": "10.0.0.1"},
         "ManagerStatus": standing if role == "manager" else None,
     }
 
@@ -484,6 +484,7 @@ def test_the_entry_of_a_node_that_has_left_is_skipped(cli, monkeypatch, tmp_path
         {
             "GET /nodes": [left, node("new", "worker") | named],
             "GET /nodes/old": left,
+            "GET /swarm": {"Spec": {}},
             "GET /swarmd/whatif": {"Services": []},
             f"GET {OPERATIONS}": {"Homes": []},
         }

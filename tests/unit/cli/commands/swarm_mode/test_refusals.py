@@ -132,16 +132,6 @@ def test_the_engines_restart_would_delete_a_container(swarm):
     assert "Container shell on root@h2 was started with --rm" in get_refusal(swarm)
 
 
-def test_only_an_encrypted_network_needs_wireguard(swarm):
-    swarm.facts["h3"]["has_wireguard"] = False
-    assert list(swarm.plan_move().refusals) == []
-    swarm.add_network("vault", "10.0.1.0/24", Options={"encrypted": ""})
-    assert "vault is encrypted, and root@h3 lacks WireGuard" in get_refusal(swarm)
-    swarm.facts["h3"]["has_wireguard"] = True
-    plan = swarm.plan_move()
-    assert (list(plan.refusals), plan.is_encrypted) == ([], True)
-
-
 def test_the_template_of_a_secret_needs_a_task_that_shows_it(swarm):
     swarm.add_payload("secrets", "key", Templating={"Name": "golang"})
     swarm.add_service("web", ContainerSpec={"Secrets": [{"SecretID": make_id("key")}]})

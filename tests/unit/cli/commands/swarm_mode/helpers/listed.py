@@ -71,7 +71,6 @@ class Listed:
             "info": {"DockerRootDir": "/var/lib/docker", "Swarm": swarm},
             "inventory": Inventory(containers=[], volumes={}, shared_folders=["/mnt/nfs"]),
             "expires_at": NOW_S + 90 * DAY_S,
-            "has_wireguard": True,
         }
 
     def node(self, name: str) -> dict:
