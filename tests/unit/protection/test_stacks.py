@@ -9,7 +9,7 @@ import pytest
 from msgspec.structs import replace
 
 from swarmd.api.message import Request
-from swarmd.api.writes._deployments import ServiceDeployment
+from swarmd.api.writes._deployments import list_deployment_risks
 from swarmd.client.http import Client
 from swarmd.deploy import protect
 from swarmd.errors import PreconditionError
@@ -239,13 +239,12 @@ def test_the_risk_of_a_join_is_not_that_the_copies_end(hosts: Blog, monkeypatch)
     blog = hosts
     make_two_homes(blog, "==")
     risks = []
-    list_risks = ServiceDeployment.list_risks
 
-    def record_risks(deployment: ServiceDeployment) -> list[str]:
-        risks.extend(list_risks(deployment))
-        return list_risks(deployment)
+    def record_risks(*args) -> list[str]:
+        risks.extend(list_deployment_risks(*args))
+        return list_deployment_risks(*args)
 
-    monkeypatch.setattr(ServiceDeployment, "list_risks", record_risks)
+    monkeypatch.setattr("swarmd.api.docker.services.list_deployment_risks", record_risks)
     blog.write_file(db=DB_WITH_FILES, web=WEB)
     blog.run("swarmd stack deploy --detach --resolve-image never -c compose.yaml blog")
     assert set(risks) == {"blog_db joins the home of blog_web, which makes its copies from now on"}
