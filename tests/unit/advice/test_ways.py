@@ -144,7 +144,7 @@ def rename(blog: Blog) -> None:
 
 def omit_guard(blog: Blog) -> None:
     del blog.services["web"]["deploy"]["labels"][ALLOW]
-    blog.services["web"]["environment"] = {"EDITED": "yes"}
+    blog.release(is_broken=False)
 
 
 def rename_running(blog: Blog) -> None:
