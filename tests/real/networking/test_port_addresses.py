@@ -178,7 +178,7 @@ def test_the_docker_command_opens_only_what_it_names(served: RealSwarm, tmp_path
         return json.loads(swarm.docker(1, "service", "inspect", "kept_web"))[0]["Spec"]["Labels"]
 
     swarmd(swarm, *write({guard: "192.0.2.7"}))
-    swarm.eventually("loopback answers", lambda: answered(swarm, 1, "127.0.0.1", port=port))
+    swarm.eventually("loopback answers", lambda: bool(answered(swarm, 1, "127.0.0.1", port=port)))
     swarm.docker(1, *write({}))
     assert {guard, "swarmd.publish-on"} <= read_labels().keys()
     assert not answered(swarm, OUTSIDE, swarm.ip(1), port=port)
@@ -186,4 +186,4 @@ def test_the_docker_command_opens_only_what_it_names(served: RealSwarm, tmp_path
     swarm.docker(1, "service", "update", "--detach", f"--label-rm={guard}", "kept_web")
     assert guard not in read_labels()
     swarm.docker(1, *write({"swarmd.publish-on": f"0.0.0.0:{port}"}))
-    swarm.eventually("it is open", lambda: answered(swarm, OUTSIDE, swarm.ip(1), port=port))
+    swarm.eventually("it is open", lambda: bool(answered(swarm, OUTSIDE, swarm.ip(1), port=port)))
