@@ -162,12 +162,10 @@ def test_the_docker_command_opens_only_what_it_names(served: RealSwarm, tmp_path
     file = tmp_path / "stack.yml"
 
     def write(labels: dict[str, str]) -> tuple[str, ...]:
-        (template,) = json.loads(swarm.docker(1, "service", "inspect", SERVICE))
-        container = template["Spec"]["TaskTemplate"]["ContainerSpec"]
-        words = [*container.get("Command", ()), *container.get("Args", ())]
         web = {
-            "image": container["Image"],
-            "entrypoint": [word.replace("$", "$$") for word in words],
+            "image": "busybox",
+            "init": True,
+            "command": ["httpd", "-f", "-p", "80"],
             "ports": [f"127.0.0.1:{port}:80"],
             "deploy": {"labels": labels},
         }
