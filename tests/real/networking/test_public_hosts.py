@@ -137,7 +137,7 @@ def test_nothing_between_them_is_readable_or_can_be_forged(swarm):
         swarm.lab.run(swarm.host(2), ["ip", "rule", "del", "lookup", "5203"])
         site.await_all_ways()
     assert counts["tunnel"]
-    assert counts["readable"] == counts["vxlan"] == counts["fragments"] == 0
+    assert counts["readable"] == counts["vxlan"] == counts["fragments"] == 0, counts
     assert not takes_clear_frames(swarm, "back")
     assert not takes_clear_frames(swarm, "ingress")
 
@@ -262,12 +262,13 @@ def test_an_upgrade_switches_each_pair_under_traffic(swarm, tmp_path):
     assert not is_switched(1, 3)
     assert not is_switched(3, 1)
     check_streams_go_on()
+    assert takes_clear_frames(swarm, "back")
 
     open_port(swarm, 3)
     swarm.eventually("plain frames are dropped", lambda: not takes_clear_frames(swarm, "back"))
     with tapped(swarm, 1, 2, 3) as counts:
         check_streams_go_on()
         site.await_all_ways()
-    assert counts["readable"] == counts["vxlan"] == counts["fragments"] == 0
+    assert counts["readable"] == counts["vxlan"] == counts["fragments"] == 0, counts
     assert "encrypt" not in read_status(swarm)
     assert swarm.task_containers() == containers
