@@ -5,7 +5,7 @@ import signal
 
 import pytest
 
-from tests.real.networking.wiretap import SECRET, takes_clear_frames, tapped
+from tests.real.networking.wiretap import SECRET, await_enforcement, takes_clear_frames, tapped
 from tests.real.routed import swarmd
 from tests.real.swarm import RealSwarm, Running
 
@@ -102,7 +102,8 @@ def test_encrypt_data_covers_running_networks_between_nodes_with_different_ports
     restart("--encrypted-port", "51999")
     task, there = talking(swarm, "unasked")
     swarmd(swarm, "swarm", "update", "--encrypt-data")
-    swarm.eventually("all have switched", lambda: not takes_clear_frames(swarm, "ingress"))
+    await_enforcement(swarm)
+    assert not takes_clear_frames(swarm, "ingress")
     with tapped(swarm, 1, port=51999) as counts:
         swarm.eventually("the words arrive", lambda: asks(swarm, task, there))
         assert listens_on(51999)

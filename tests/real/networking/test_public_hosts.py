@@ -9,7 +9,7 @@ from functools import partial
 
 import pytest
 
-from tests.real.networking.wiretap import SECRET, takes_clear_frames, tapped
+from tests.real.networking.wiretap import SECRET, await_enforcement, takes_clear_frames, tapped
 from tests.real.routed import OUTSIDE, swarmd
 from tests.real.swarm import DockerError, RealSwarm
 from tests.real.versions import LATEST, SOURCE, unpacked
@@ -214,10 +214,7 @@ def test_data_paths_may_be_ipv6(swarm):
     swarm.eventually("the tunnel is gone", lambda: "swg0" not in links())
     site.await_all_ways()
     swarmd(swarm, "swarm", "update", "--encrypt-data")
-    plain = partial(
-        swarm.lab.run, swarm.host(1), ["nft", "list", "set", "ip6", "swarmd_pairs", "plain"]
-    )
-    swarm.eventually("plain frames are dropped", lambda: "elements" not in plain())
+    await_enforcement(swarm, "ip6")
     site.await_all_ways()
 
 
@@ -265,7 +262,8 @@ def test_an_upgrade_switches_each_pair_under_traffic(swarm, tmp_path):
     assert takes_clear_frames(swarm, "back")
 
     open_port(swarm, 3)
-    swarm.eventually("plain frames are dropped", lambda: not takes_clear_frames(swarm, "back"))
+    await_enforcement(swarm)
+    assert not takes_clear_frames(swarm, "back")
     with tapped(swarm, 1, 2, 3) as counts:
         check_streams_go_on()
         site.await_all_ways()

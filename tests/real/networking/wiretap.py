@@ -59,6 +59,15 @@ def takes_clear_frames(swarm: RealSwarm, network: str) -> bool:
     return _FORGED_MAC in swarm.lab.run(swarm.host(1), ["bridge", "fdb", "show", "br", f"swb{vni}"])
 
 
+def await_enforcement(swarm: RealSwarm, family: str = "ip") -> None:
+    """Wait until no host has a peer left with which it may exchange plain frames."""
+    command = ["nft", "list", "set", family, "swarmd_pairs", "plain"]
+    swarm.eventually(
+        "all pairs have switched",
+        lambda: not any("elements" in swarm.lab.run(swarm.host(n), command) for n in swarm.numbers),
+    )
+
+
 @contextmanager
 def tapped(swarm: RealSwarm, *numbers: int, port: int = 51820) -> Iterator[Counter[str]]:
     """Count the packets on these hosts' cards: readable, vxlan, tunnel and fragments.
