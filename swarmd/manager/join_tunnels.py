@@ -13,8 +13,9 @@ from swarmd.ca.issue import find_invited, role_of_token
 from swarmd.errors import ErrorCode, InvalidArgumentError, PreconditionError, UnavailableError
 from swarmd.lib.redact import redacted
 from swarmd.model.features import LEVEL_0_7
+from swarmd.model.networking.dataplane import TunnelEnd
 from swarmd.model.networking.devices import TUNNEL_REMEDY, WIREGUARD_KEY
-from swarmd.model.networking.encryption import WAY_OUT, TunnelEnd
+from swarmd.model.networking.encryption import WAY_OUT
 from swarmd.ports import Peer
 from swarmd.store.encryption import get_encryption, list_living
 from swarmd.store.store import Store
@@ -30,7 +31,7 @@ class MeetCall(msgspec.Struct, frozen=True, kw_only=True):
     """A joining host's request for a handshake."""
 
     token: str
-    key: str
+    public_key: str
     port: int
     #: empty if it is the address from which the host calls
     data_path_address: str = ""
@@ -76,10 +77,10 @@ async def answer_meet(store: Store, meet: Meet, peer: Peer, payload: bytes) -> b
     if cluster is None:
         raise UnavailableError("this manager has not caught up with the swarm yet")
     role_of_token(call.token, cluster)
-    if not WIREGUARD_KEY.fullmatch(call.key) or call.port not in _PORTS:
+    if not WIREGUARD_KEY.fullmatch(call.public_key) or call.port not in _PORTS:
         raise InvalidArgumentError("the key or the port for WireGuard is not valid")
     address = _parse_address(call.data_path_address or peer.host)
-    return pack(await meet(TunnelEnd(key=call.key, address=address, port=call.port)))
+    return pack(await meet(TunnelEnd(public_key=call.public_key, address=address, port=call.port)))
 
 
 def _parse_address(text: str) -> str:

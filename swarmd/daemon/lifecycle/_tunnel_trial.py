@@ -10,8 +10,9 @@ from collections.abc import Awaitable, Callable
 from swarmd.dataplane.overlay import wireguard
 from swarmd.dataplane.overlay.wireguard import PROBE_LINK
 from swarmd.errors import PreconditionError
+from swarmd.model.networking.dataplane import TunnelEnd
 from swarmd.model.networking.devices import TUNNEL, TUNNEL_REMEDY
-from swarmd.model.networking.encryption import WAY_OUT, TunnelEnd
+from swarmd.model.networking.encryption import WAY_OUT
 from swarmd.ports import Kernel, Seconds
 
 #: WireGuard repeats a handshake after five seconds.
@@ -54,7 +55,7 @@ async def try_tunnel(
 
 
 async def _shake_hands(kernel: Kernel, manager: TunnelEnd) -> bool:
-    peer = ("peer", manager.key, "endpoint", manager.endpoint, "persistent-keepalive", "1")
+    peer = ("peer", manager.public_key, "endpoint", manager.endpoint, "persistent-keepalive", "1")
     await kernel.output("wg", "set", PROBE_LINK, *peer)
     now = asyncio.get_running_loop().time
     give_up_at = now() + _HANDSHAKE_S

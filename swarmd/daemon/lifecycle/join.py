@@ -25,7 +25,7 @@ from swarmd.errors import (
 from swarmd.lib.redact import redacted
 from swarmd.manager.ca_server import Issued, JoinCall
 from swarmd.manager.join_tunnels import MeetCall
-from swarmd.model.networking.encryption import TunnelEnd
+from swarmd.model.networking.dataplane import TunnelEnd
 from swarmd.model.node import Availability, Role
 from swarmd.node.node import Node
 from swarmd.peers import methods
@@ -162,7 +162,10 @@ async def _request_admission(
 
     async def meet(key: str) -> TunnelEnd:
         request = MeetCall(
-            token=call.token, key=key, port=tunnel_port, data_path_address=call.data_path_address
+            token=call.token,
+            public_key=key,
+            port=tunnel_port,
+            data_path_address=call.data_path_address,
         )
         answer = await verified.call_once(
             address, methods.MEET, pack(request), timeout_s=JOIN_CALL_S

@@ -34,9 +34,8 @@ from swarmd.errors import EngineError, PreconditionError
 from swarmd.lib.bell import Bell, Broadcast
 from swarmd.lib.repairs import Pace, Repairs
 from swarmd.model.ids import NetworkID, TaskID
-from swarmd.model.networking.dataplane import DataPlane, LocalTask, PlaneNetwork
+from swarmd.model.networking.dataplane import DataPlane, LocalTask, PlaneNetwork, TunnelEnd
 from swarmd.model.networking.devices import NETWORK_LABEL, TUNNEL_REMEDY
-from swarmd.model.networking.encryption import TunnelEnd
 from swarmd.model.networking.segments import by_segment, without_segment
 from swarmd.ports import Engine, EngineNetwork, Kernel, Seconds
 from swarmd.wire.task_networks import TaskNetworks
@@ -150,7 +149,9 @@ class OverlayLoop:
             raise PreconditionError(
                 f"the manager cannot encrypt its traffic with this host: {problem}"
             )
-        return TunnelEnd(key=self.tunnel.public_key, address=own.data_path, port=self.tunnel.port)
+        return TunnelEnd(
+            public_key=self.tunnel.public_key, address=own.data_path, port=self.tunnel.port
+        )
 
     def follow_tasks(self, tasks: Sequence[LocalTask]) -> None:
         """Set all running tasks of this node that have addresses in cluster networks.

@@ -23,14 +23,13 @@ from swarmd.dataplane.overlay.tunnel_peers import Peer, Peers
 from swarmd.defaults import TUNNEL_PORT
 from swarmd.linux.firewall.ruleset import Chain, Table, hook, removal
 from swarmd.linux.firewall.table_writer import TableWriter
-from swarmd.model.networking.dataplane import DataPlane, PlaneNetwork, PlaneNode
+from swarmd.model.networking.dataplane import DataPlane, PlaneNetwork, PlaneNode, TunnelEnd
 from swarmd.model.networking.devices import (
     TUNNEL,
     TUNNEL_IPV4_ADDRESS,
     TUNNEL_PREFIX,
     tunnel_address,
 )
-from swarmd.model.networking.encryption import TunnelEnd
 from swarmd.ports import Kernel, Link, Seconds
 
 log = logging.getLogger(__name__)
@@ -271,7 +270,7 @@ def _list_peers(
         endpoint.node_id for network in encrypted_networks(plane) for endpoint in network.endpoints
     }
     node_keys = {node.tunnel_key for node in plane.nodes}
-    yield from (Peer(guest) for guest in guests if guest.key not in node_keys)
+    yield from (Peer(guest) for guest in guests if guest.public_key not in node_keys)
     for node in plane.nodes:
         is_partner = node.id in partner_ids
         if (is_partner or node.id in member_ids) and node.id != plane.node_id and node.tunnel_key:

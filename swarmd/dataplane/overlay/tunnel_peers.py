@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 import msgspec
 
-from swarmd.model.networking.encryption import TunnelEnd
+from swarmd.model.networking.dataplane import TunnelEnd
 from swarmd.ports import Seconds
 
 #: Routers forget an idle UDP flow after as little as 30 seconds.
@@ -61,7 +61,7 @@ class Peers:
     def changes(self, listed: Iterable[str], peers: Iterable[Peer], now: Seconds) -> list[str]:
         """Return the arguments of `wg set`.  `listed` has the peers' lines of `wg show … dump`."""
         rows = {row.key: row for row in (_Row(*line.split("\t")) for line in listed)}
-        wanted = {peer.end.key: peer for peer in peers}
+        wanted = {peer.end.public_key: peer for peer in peers}
         self._activity = {
             key: activity for key, activity in self._activity.items() if key in wanted
         }
@@ -95,11 +95,11 @@ class Peers:
     def _measure_silence(self, end: TunnelEnd, row: _Row, now: Seconds) -> Seconds:
         """Return for how long nothing has arrived.  A peer that has just moved counts as stale."""
         current = _PeerActivity(end.endpoint, row.received_bytes, now)
-        latest = self._activity.setdefault(end.key, current)
+        latest = self._activity.setdefault(end.public_key, current)
         has_moved = latest.announced != current.announced
         if has_moved or latest.received_bytes != row.received_bytes:
             latest = current
-            self._activity[end.key] = current
+            self._activity[end.public_key] = current
         return STALE_S if has_moved or row.received_bytes == "0" else now - latest.since
 
 
@@ -117,14 +117,14 @@ def _choose_owners(
 
     def rank(peer: Peer) -> tuple[bool, bool, Seconds, bool]:
         end = peer.end
-        row = rows.get(end.key, _Row())
+        row = rows.get(end.public_key, _Row())
         is_there = row.endpoint.rpartition(":")[0].strip("[]") == end.address
-        is_alive = silence[end.key] < 2 * KEEPALIVE_S
+        is_alive = silence[end.public_key] < 2 * KEEPALIVE_S
         is_owner = _format_subnet(end.address) in row.allowed_ips.split(",")
-        return is_there, is_alive, added_at[end.key], is_owner
+        return is_there, is_alive, added_at[end.public_key], is_owner
 
     partners = sorted((peer for peer in peers if peer.is_partner), key=rank)
-    return {peer.end.address: peer.end.key for peer in partners}
+    return {peer.end.address: peer.end.public_key for peer in partners}
 
 
 def _format_subnet(address: str) -> str:

@@ -20,7 +20,7 @@ from swarmd.model.features import LEVEL_0_7
 from swarmd.model.ids import NetworkID, NodeID, ServiceID, TaskID
 from swarmd.model.network import Segment, with_ipv6
 from swarmd.model.networking.devices import tunnel_address
-from swarmd.model.networking.encryption import Encryption, TunnelEnd
+from swarmd.model.networking.encryption import Encryption
 
 #: The task id of a node's own endpoint.
 NO_TASK = TaskID("")
@@ -38,6 +38,23 @@ def _find(records: tuple[T, ...], key_of: Callable[[T], Any], key: Any) -> T | N
         index = bisect_left(records, key, key=key_of)
         records = records[index : index + 1]
     return next((record for record in records if key_of(record) == key), None)
+
+
+class TunnelEnd(Record, frozen=True, kw_only=True):
+    """A WireGuard link, as its peers know it."""
+
+    public_key: str
+    address: str
+    port: int
+
+    @property
+    def endpoint(self) -> str:
+        """The address with the port, as `wg` writes them."""
+        return (
+            f"[{self.address}]:{self.port}"
+            if ":" in self.address
+            else f"{self.address}:{self.port}"
+        )
 
 
 class PlaneNode(Record, frozen=True, kw_only=True, gc=False):
@@ -72,7 +89,7 @@ class PlaneNode(Record, frozen=True, kw_only=True, gc=False):
     @property
     def tunnel_end(self) -> TunnelEnd:
         """Its WireGuard link, as it has announced it."""
-        return TunnelEnd(key=self.tunnel_key, address=self.data_path, port=self.tunnel_port)
+        return TunnelEnd(public_key=self.tunnel_key, address=self.data_path, port=self.tunnel_port)
 
 
 class Endpoint(Record, frozen=True, kw_only=True, gc=False):

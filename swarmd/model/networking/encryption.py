@@ -4,8 +4,6 @@ import ipaddress
 from enum import IntEnum
 from functools import lru_cache
 
-from swarmd.model.base import Record
-
 #: The last resort that a refusal names.
 WAY_OUT = (
     "If nobody can read or forge the traffic between the hosts, `swarmd swarm update "
@@ -48,26 +46,11 @@ class Encryption(IntEnum):
         return self is Encryption.ALL or not (is_private(address) and is_private(other_address))
 
 
-class TunnelEnd(Record, frozen=True, kw_only=True):
-    """A WireGuard link, as its peers know it."""
-
-    #: the public key
-    key: str
-    address: str
-    port: int
-
-    @property
-    def endpoint(self) -> str:
-        """The address with the port, as `wg` writes them."""
-        return (
-            f"[{self.address}]:{self.port}"
-            if ":" in self.address
-            else f"{self.address}:{self.port}"
-        )
-
-
 @lru_cache(maxsize=65_536)
 def is_private(address: str) -> bool:
-    """Whether the address is one that the internet does not route."""
-    parsed = ipaddress.ip_address(address)
+    """Whether the address is one that the internet does not route.  A name is not known to be."""
+    try:
+        parsed = ipaddress.ip_address(address)
+    except ValueError:
+        return False
     return any(parsed in private_range for private_range in _PRIVATE_RANGES)

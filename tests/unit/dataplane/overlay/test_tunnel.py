@@ -16,9 +16,9 @@ from swarmd.model.networking.dataplane import (
     PlaneNode,
     PlanePort,
     PlaneService,
+    TunnelEnd,
 )
 from swarmd.model.networking.devices import TUNNEL_IPV4_ADDRESS, tunnel_address
-from swarmd.model.networking.encryption import TunnelEnd
 from swarmd.ports import Kernel, Link, Vxlan
 
 ONE, TWO, THREE = (NodeID(f"node{n}") for n in (1, 2, 3))
@@ -310,8 +310,8 @@ def dump(key, *, at="192.0.2.2", owns=False, handshake=1, received=700):
     ids=["the host has joined again", "both are behind one router", "another host claims it"],
 )
 def test_a_data_path_that_two_nodes_announce_goes_to_the_one_that_is_there(later, is_taken):
-    ends = (TunnelEnd(key=key, address="192.0.2.2", port=51820) for key in "bc")
-    rivals = [Peer(end, tunnel_address(end.key), is_partner=True) for end in ends]
+    ends = (TunnelEnd(public_key=key, address="192.0.2.2", port=51820) for key in "bc")
+    rivals = [Peer(end, tunnel_address(end.public_key), is_partner=True) for end in ends]
     peers = Peers()
     peers.changes([dump("b", owns=True), dump("c")], rivals, 0)
     changes = peers.changes(later, rivals, 60)
@@ -319,8 +319,8 @@ def test_a_data_path_that_two_nodes_announce_goes_to_the_one_that_is_there(later
 
 
 def test_a_host_that_joins_again_gets_its_data_path_with_its_first_packet():
-    ends = (TunnelEnd(key=key, address="192.0.2.2", port=51820) for key in "cb")
-    rivals = [Peer(end, tunnel_address(end.key), is_partner=True) for end in ends]
+    ends = (TunnelEnd(public_key=key, address="192.0.2.2", port=51820) for key in "cb")
+    rivals = [Peer(end, tunnel_address(end.public_key), is_partner=True) for end in ends]
     peers = Peers()
     peers.changes([dump("b", owns=True)], rivals, 1)
     changes = peers.changes([dump("b", owns=True), dump("c")], rivals, 2)
@@ -332,7 +332,7 @@ async def test_a_joining_host_gets_no_address_and_cannot_touch_a_nodes_peer():
     tunnel = Tunnel(tools)
     await tunnel.begin()
     for key in ("guest", "b"):
-        tunnel.invite(TunnelEnd(key=key, address="198.51.100.7", port=1))
+        tunnel.invite(TunnelEnd(public_key=key, address="198.51.100.7", port=1))
     await tunnel.follow(a_plane("a", "b", "c"), {})
     guest = "peer guest endpoint 198.51.100.7:1 persistent-keepalive 25"
     assert f"wg set swg0 {guest} {ADDED}" in tools.done

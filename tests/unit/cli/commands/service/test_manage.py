@@ -224,7 +224,9 @@ def test_an_update_names_the_version_that_it_read(cli: Cli) -> None:
     line = f"POST /services/{WEB}/update"
     cli.answers({"GET /services/web": service(), line: {"Warnings": None}})
     assert cli("service", "update", "-d", "--replicas", "5", "--args", "a b", "web").out == "web\n"
-    assert cli.canned.queries(line) == [{"version": "77", "registryAuthFrom": "spec"}]
+    assert cli.canned.queries(line) == [
+        {"version": "77", "keepSettings": "0", "registryAuthFrom": "spec"}
+    ]
     assert cli.canned.bodies(line)[0]["Mode"] == {"Replicated": {"Replicas": 5}}
     assert cli.canned.bodies(line)[0]["TaskTemplate"]["ContainerSpec"]["Args"] == ["a", "b"]
 
