@@ -199,6 +199,9 @@ def _complete_and_check(
     """Return the spec with the guards, addresses and settings that it keeps.  Raises SwarmError."""
     view = call.view
     stored = view.spec(service) if service else None
+    if stored and not (_has_ports_or_settings(stored) or _has_ports_or_settings(sent)):
+        _check_spec(sent, stored)
+        return Kept(sent)
     sent, openings = _take_openings(call, stored, with_traefik(sent, view.cluster))
     stack = sent.labels.get(NAMESPACE_LABEL)
     if stack and not call.rights.sees(stack):  # the write refuses it, and nothing may be revealed
@@ -218,6 +221,13 @@ def _complete_and_check(
         # The plan of `swarmd up` lists the manual settings itself.
         warnings = list(describe_kept_access(sent, spec))
     return Kept(spec, warnings)
+
+
+def _has_ports_or_settings(spec: ServiceSpec) -> bool:
+    """Whether the spec has anything that can be closed, kept or inherited."""
+    return bool(spec.ports) or any(
+        "swarmd." in key or "traefik." in key.lower() for key in spec.labels
+    )
 
 
 def _take_openings(

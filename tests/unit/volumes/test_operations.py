@@ -321,7 +321,7 @@ async def test_a_missing_backup_location_and_a_lost_schedule_cause_warnings() ->
     api = Api(cluster)
     created = await api.ask("service_create", body=json.loads(Scene.spec(MINUTELY)))
     assert "--backup-to LOCATION" in json.loads(created.body)["Warnings"][0]
-    version = {"version": str(cluster.view().index)}
+    version = {"version": str(cluster.view().index), "keepSettings": "0"}
     updated = await api.ask(
         "service_update", body=json.loads(Scene.spec({})), id="db", query=version
     )
