@@ -16,8 +16,8 @@ from swarmd.client.polling import poll
 from swarmd.compose import api
 from swarmd.compose.project.data import Swarm
 from swarmd.deploy import answers
+from swarmd.deploy.logins import Logins
 from swarmd.deploy.long_calls import post_with_retry
-from swarmd.deploy.request import Logins
 from swarmd.deploy.sources import DeployedProject
 from swarmd.errors import PreconditionError
 from swarmd.model.deployment.rollout import PullPolicy

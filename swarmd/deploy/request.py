@@ -1,17 +1,12 @@
 """The options with which a caller deploys a project, such as the flags of `swarmd up`."""
 
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 
-from swarmd.compose import api
+from swarmd.deploy.logins import Logins
 from swarmd.deploy.sources import DeployedProject
 from swarmd.model.deployment.project import Source
-from swarmd.model.deployment.rollout import PULL_POLICY, PullPolicy
 
-#: Takes an image, and returns the headers with the login for its registry.
-Logins = Callable[[str], dict[str, str]]
-#: The headers with an empty login: `{}` in Base64.
-NO_LOGIN = {"X-Registry-Auth": "e30="}
 #: Pull always, except for services whose pull policy is never.  `swarmd pull` does this.
 PULL_IF_ALLOWED = "if-allowed"
 
@@ -54,10 +49,3 @@ class Request:
         If the request names services, their dependencies are not restarted.
         """
         return (self.names or selected) if self.force_recreate else ()
-
-
-def select_login(logins: Logins | None, spec: api.ServiceSpec) -> dict[str, str]:
-    """Return the headers with the login to store with a project's service, unless it never pulls."""
-    if logins is None or spec["Labels"].get(PULL_POLICY) == PullPolicy.NEVER:
-        return {}
-    return logins(spec["TaskTemplate"]["ContainerSpec"]["Image"])

@@ -115,7 +115,7 @@ async def create(call: Call) -> Response:
     # known.
     name = protected.name or invented_name(call.request_id, 0)
     named = msgspec.structs.replace(protected, name=name)
-    completed, omissions = _complete_and_check(call, None, named, Origin.UNKNOWN)
+    completed, omissions = _complete_and_check(call, call.view, None, named, Origin.UNKNOWN)
     spec = msgspec.structs.replace(completed, name=protected.name)
     # This is set if the spec returns to an older image, whose data a newer one may have migrated.
     image_return = judge_image_return(call.view, None, spec)
@@ -194,10 +194,9 @@ def _keep_protection(call: Call, stored: ServiceSpec | None, sent: ServiceSpec) 
 
 
 def _complete_and_check(
-    call: Call, service: Service | None, sent: ServiceSpec, origin: Origin
+    call: Call, view: View, service: Service | None, sent: ServiceSpec, origin: Origin
 ) -> Kept:
     """Return the spec with the guards, addresses and settings that it keeps.  Raises SwarmError."""
-    view = call.view
     stored = view.spec(service) if service else None
     if stored and not (_has_ports_or_settings(stored) or _has_ports_or_settings(sent)):
         _check_spec(sent, stored)
@@ -397,7 +396,7 @@ async def update(call: Call) -> Response:
     is_deployment = origin is Origin.FILES
     file_labels = spec.labels if is_deployment else None
     if not is_rollback:
-        spec, omissions = _complete_and_check(call, service, spec, origin)
+        spec, omissions = _complete_and_check(call, view, service, spec, origin)
         kept_warnings = [*kept_warnings, *omissions]
     elif not size_problem(spec):  # the client sends the current spec, which may predate the limits
         check_service(spec, stored)

@@ -48,14 +48,14 @@ from swarmd.deploy.down import (
 from swarmd.deploy.facts import fetch_project, look_at
 from swarmd.deploy.generated import list_generated, may_leave_data, remove_generated
 from swarmd.deploy.inputs import describe_undone_edits
-from swarmd.deploy.logins import limit_to_private
+from swarmd.deploy.logins import Logins, limit_to_private
 from swarmd.deploy.messages import SILENT, Messages
 from swarmd.deploy.pipeline import ProjectPlan, plan_project, plan_pull
 from swarmd.deploy.pool_moves import PoolMoves
 from swarmd.deploy.project import Asked, Project, find
 from swarmd.deploy.pulls import Puller
 from swarmd.deploy.remove import remove_app_record
-from swarmd.deploy.request import Logins, Request
+from swarmd.deploy.request import Request
 from swarmd.deploy.revision import Deployment, terms_of
 from swarmd.deploy.ship.copies import PendingCopies
 from swarmd.deploy.up import addresses, unnamed_volumes

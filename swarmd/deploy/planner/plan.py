@@ -38,6 +38,7 @@ from swarmd.compose.project.unset_variables import check_unset_variables
 from swarmd.compose.project.versions import name_checkout
 from swarmd.compose.reading.interpolate import UNSET_NOTE
 from swarmd.compose.selection import chosen, only
+from swarmd.deploy.logins import select_login
 from swarmd.deploy.messages import SILENT, Messages, record_warnings
 from swarmd.deploy.planner._binds import plan_binds
 from swarmd.deploy.planner._builds import prefer_pulls, skip_builds
@@ -54,7 +55,7 @@ from swarmd.deploy.planner.rollout import Rollout, plan_rollout
 from swarmd.deploy.planner.take_over import TakeOver, find_former_specs
 from swarmd.deploy.planner.tasks import TaskPlan, plan_tasks
 from swarmd.deploy.project import Project
-from swarmd.deploy.request import Request, select_login
+from swarmd.deploy.request import Request
 from swarmd.deploy.sources import DeployedProject
 from swarmd.errors import PreconditionError
 from swarmd.model.deployment.project import Source

@@ -45,7 +45,7 @@ def test_a_unit_has_a_number_only_beside_a_predecessor(tmp_path, monkeypatch, lo
 def test_needrestart_spares_the_unit_of_each_helper():
     source = "".join(file.read_text() for file in ROOT.glob("swarmd/**/*.py"))
     calls = re.findall(
-        r"(?s)await (?:start_apart\(|apart\(\s*(?:self\._)?kernel,)(.*?)\)\n", source
+        r"(?s)await (?:start_apart\(|apart\(\s*(?:self\._kernel,|kernel, \"))(.*?)\)\n", source
     )
     names = {re.search(r'"([a-z0-9-]+)",?\s*$', arguments)[1] for arguments in calls}
     config = (ROOT / "packaging/deb/needrestart.conf").read_text()
