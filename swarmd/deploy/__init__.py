@@ -20,7 +20,6 @@ entry in a stack's history.  A *take-over* replaces containers that Docker Compo
     inputs    the variables and mounts of a project that a revision stores
     stored    plans a project from the stored inputs, without its folder
     request   the options with which a caller deploys a project
-    logins    the logins for registries that a deployment sends
     planner   decides all that such a request will do
     facts     answers the planner's queries through the API
     pipeline  the one sequence by which a project is deployed, whoever asks
