@@ -26,6 +26,7 @@ entry in a stack's history.  A *take-over* replaces containers that Docker Compo
     _execution  carries out the steps of a plan
     up down   what `swarmd up` and `down` add to a deployment and a removal
     logins    decides for which images the user's registry logins are sent
+    login_headers  the headers that carry those logins
     pulls     fetches images before anything changes
     _migrations  lets a running migration finish first
     _shared_networks  connects shared bridge networks to overlays, before a take-over

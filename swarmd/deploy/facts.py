@@ -16,7 +16,7 @@ from swarmd.client.polling import poll
 from swarmd.compose import api
 from swarmd.compose.project.data import Swarm
 from swarmd.deploy import answers
-from swarmd.deploy.logins import Logins
+from swarmd.deploy.login_headers import Logins
 from swarmd.deploy.long_calls import post_with_retry
 from swarmd.deploy.sources import DeployedProject
 from swarmd.errors import PreconditionError

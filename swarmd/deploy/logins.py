@@ -5,24 +5,10 @@ where a pull without it would fail.
 """
 
 import functools
-from collections.abc import Callable
 
 from swarmd.client.http import ApiError, Client, path
-from swarmd.compose import api
-from swarmd.model.deployment.rollout import PULL_POLICY, PullPolicy
+from swarmd.deploy.login_headers import NO_LOGIN, Logins
 from swarmd.model.names import tagged_image
-
-#: Takes an image, and returns the headers with the login for its registry.
-Logins = Callable[[str], dict[str, str]]
-#: The headers with an empty login: `{}` in Base64.
-NO_LOGIN = {"X-Registry-Auth": "e30="}
-
-
-def select_login(logins: Logins | None, spec: api.ServiceSpec) -> dict[str, str]:
-    """Return the headers with the login to store with a project's service, unless it never pulls."""
-    if logins is None or spec["Labels"].get(PULL_POLICY) == PullPolicy.NEVER:
-        return {}
-    return logins(spec["TaskTemplate"]["ContainerSpec"]["Image"])
 
 
 def limit_to_private(client: Client, logins: Logins) -> Logins:

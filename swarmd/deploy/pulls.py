@@ -7,7 +7,7 @@ from swarmd.client.http import Client
 from swarmd.client.progress import report_progress
 from swarmd.deploy.answers import NodeImage
 from swarmd.deploy.facts import ImageQuery, query_image
-from swarmd.deploy.logins import Logins
+from swarmd.deploy.login_headers import Logins
 from swarmd.deploy.messages import Messages
 from swarmd.deploy.planner._steps import PullImage
 from swarmd.deploy.planner.images import ImagePlanner

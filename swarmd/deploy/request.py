@@ -3,7 +3,7 @@
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 
-from swarmd.deploy.logins import Logins
+from swarmd.deploy.login_headers import Logins
 from swarmd.deploy.sources import DeployedProject
 from swarmd.model.deployment.project import Source
 

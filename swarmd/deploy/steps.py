@@ -27,7 +27,7 @@ from swarmd.compose.unstartable import start_notes
 from swarmd.deploy import answers
 from swarmd.deploy.commit import TOO_LARGE_WARNING, Commit
 from swarmd.deploy.followed import keep_followed_image
-from swarmd.deploy.logins import select_login
+from swarmd.deploy.login_headers import select_login
 from swarmd.deploy.messages import SILENT, Messages
 from swarmd.deploy.remove import remove_all
 from swarmd.deploy.revision import Deployment, has_progress

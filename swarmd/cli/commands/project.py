@@ -48,7 +48,8 @@ from swarmd.deploy.down import (
 from swarmd.deploy.facts import fetch_project, look_at
 from swarmd.deploy.generated import list_generated, may_leave_data, remove_generated
 from swarmd.deploy.inputs import describe_undone_edits
-from swarmd.deploy.logins import Logins, limit_to_private
+from swarmd.deploy.login_headers import Logins
+from swarmd.deploy.logins import limit_to_private
 from swarmd.deploy.messages import SILENT, Messages
 from swarmd.deploy.pipeline import ProjectPlan, plan_project, plan_pull
 from swarmd.deploy.pool_moves import PoolMoves

@@ -38,7 +38,7 @@ from swarmd.compose.project.unset_variables import check_unset_variables
 from swarmd.compose.project.versions import name_checkout
 from swarmd.compose.reading.interpolate import UNSET_NOTE
 from swarmd.compose.selection import chosen, only
-from swarmd.deploy.logins import select_login
+from swarmd.deploy.login_headers import select_login
 from swarmd.deploy.messages import SILENT, Messages, record_warnings
 from swarmd.deploy.planner._binds import plan_binds
 from swarmd.deploy.planner._builds import prefer_pulls, skip_builds

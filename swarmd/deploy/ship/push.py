@@ -13,7 +13,7 @@ from typing import IO
 
 from swarmd.client.background import run_in_background
 from swarmd.client.http import ApiError, Client, filters
-from swarmd.deploy.logins import NO_LOGIN
+from swarmd.deploy.login_headers import NO_LOGIN
 from swarmd.deploy.ship.receiver import Receiver
 from swarmd.deploy.ship.tags import describe_left_tag
 from swarmd.errors import PreconditionError, SwarmError, UnavailableError
