@@ -336,24 +336,30 @@ def test_the_engine_has_no_rule_for_each_task_and_other_networks_stay_out(
         outside = cluster.connecting(OUTSIDE, task, 80)
         return {outside, cluster.connecting(2, task, 80, task_id=WEB_2)}
 
-    cluster.kill_node(1)  # it would put the guard back
+    for number in (1, 2):  # they would put the guards back
+        cluster.kill_node(number)
     detours("add", "-I")
     try:
+        # This guard would drop the answers.
+        cluster.lab.run(
+            cluster.host(2), ["nft", "flush", "chain", "bridge", "swarmd", "guard_ingress"]
+        )
         assert results() == {SILENT}
         cluster.lab.run(node, ["nft", "flush", "chain", "ip", "swarmd", "guard_forward"])
         assert results() == {CONNECTED}, "the detours themselves do not work"
     finally:
         detours("del", "-D")
-        cluster.start_node(1)
-        cluster.follow(1)
-        cluster.show_tasks(1)
+        for number in (1, 2):
+            cluster.start_node(number)
+            cluster.follow(number)
+            cluster.show_tasks(number)
 
 
-def test_a_published_task_is_closed_in_the_ingress_network_but_for_its_ports(
+def test_a_published_task_is_closed_to_other_tasks_in_the_ingress_network(
     cluster: PlaneCluster,
 ) -> None:
-    """Services that share nothing but the mesh must not reach each other's other ports."""
-    assert cluster.connecting(1, "10.0.0.102", 80, task_id=WEB_1) == CONNECTED
+    """Services that share nothing but the mesh must not reach each other."""
+    assert cluster.connecting(1, "10.0.0.102", 80, task_id=WEB_1) == SILENT
     # In their own network nothing listens there, and that is said.
     assert cluster.connecting(1, "10.0.1.102", 81, task_id=WEB_1) == REFUSED
     assert cluster.connecting(1, "10.0.0.102", 81, task_id=WEB_1) == SILENT
