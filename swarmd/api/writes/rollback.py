@@ -57,6 +57,8 @@ from swarmd.model.storage.migration import explain_empty_start
 from swarmd.model.storage.protection import Protection
 from swarmd.model.storage.volumes import PROTECTED, home_slot
 from swarmd.ports import Timestamp
+from swarmd.routes.auth_services import describe_auth_problem
+from swarmd.routes.secrets import find_secret, named_secrets
 from swarmd.stacks.content import Key, live, members, written_since
 from swarmd.stacks.guard import list_restored
 from swarmd.stacks.kept_protection import Origin, keep_closed_in_rollback, keep_manual_settings
@@ -152,6 +154,7 @@ class RollbackDecision:
             if not self._problems:
                 self._restore_services(specs)
                 self._remove_others()
+                self._warn_of_closed_routes()
         except SwarmError as error:
             self._problems.append(str(error))
         if self._problems:
@@ -463,9 +466,14 @@ class RollbackDecision:
 
     def _remove_others(self) -> None:
         """Remove the networks, configs and secrets that the target revision lacks."""
+        route_secrets = _map_route_secrets(self._view, self._target.stack)
         for (kind, name), member in self._surplus_objects.items():
             if kind == Kind.NETWORK:
                 self._remove_network(member.id, name)
+            elif kind == Kind.SECRET and name in route_secrets:
+                self.warnings.append(
+                    f"secret {name} is in use by the routes of {route_secrets[name]}, so it stays"
+                )
             elif isinstance(member.spec, PayloadSpec) and member.spec.generator:
                 continue  # a generated secret stays, because the volumes that may need it stay
             elif kind == Kind.CONFIG or (kind == Kind.SECRET and not self._keeps_secrets):
@@ -475,6 +483,12 @@ class RollbackDecision:
                     )
                 except InvalidArgumentError as error:
                     self.warnings.append(f"{error}, so it stays")
+
+    def _warn_of_closed_routes(self) -> None:
+        """A forward auth outlasts the rollback, even if the service that it asks does not."""
+        for spec in map(self._view.spec, self._view.services_in(self._target.stack)):
+            if problem := describe_auth_problem(self._view, spec):
+                self.warnings.append(f"{spec.name} has closed routes while {problem}")
 
     def _remove_network(self, identity: str, name: str) -> None:
         view = self._view
@@ -491,6 +505,16 @@ class RollbackDecision:
         except PreconditionError:
             self.retired_networks.append(identity)
             self.warnings.append(f"network {name} is removed when its last container has stopped")
+
+
+def _map_route_secrets(view: View, stack: str) -> dict[str, str]:
+    """Return the names of the secrets that the stack's routes need, each with that of a service."""
+    return {
+        secret.spec.name: service.name
+        for service in view.services_in(stack)
+        for _, name in named_secrets(view.spec(service))
+        if (secret := find_secret(view, stack, name))
+    }
 
 
 def _list_used_objects(view: View, names: Collection[str]) -> Iterator[Key]:

@@ -184,6 +184,27 @@ def test_a_rollback_keeps_a_guard_and_brings_back_no_way_round_it(shop, before, 
 
 
 @slow
+def test_a_rollback_keeps_the_secret_of_a_guard_that_it_keeps(shop):
+    deploy(shop, "stack deploy", web=service(OPEN))
+    shop.wait(11)
+    web = service(OPEN | {AUTH: "users"}, secrets=["users", "other"])
+    shop.deploy({"web": web}, users=f"ann:$2y$05${'a' * 53}", other="unused")
+    assert "secret shop_users is in use by the routes" in shop("stack rollback -d shop").err
+    assert [secret.spec.name for secret in shop.view.secrets().values()] == ["shop_users"]
+    shop.wait(10)
+    route = routes(shop)["a.test"]
+    assert (route.is_closed, len(route.users)) == (False, 1)
+
+
+@slow
+def test_a_rollback_that_removes_the_auth_service_warns_of_the_closed_routes(shop):
+    deploy(shop, "stack deploy", web=service(OPEN))
+    web = service(OPEN | {FORWARD_AUTH: GUARDS[FORWARD_AUTH]})
+    deploy(shop, "stack deploy", web=web, auth=service({ROUTE: "auth.test:9091"}))
+    assert "shop_web has closed routes" in shop("stack rollback -d shop").err
+
+
+@slow
 def test_the_rollback_of_a_rename_keeps_a_later_guard(shop):
     deploy(shop, "stack deploy", web=service(OPEN))
     deploy(shop, "stack deploy", app=service(GUARDED))
