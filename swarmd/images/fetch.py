@@ -221,6 +221,20 @@ class Images:
         return await self._pull(pull.image, pull.registry_auth, answered)
 
     async def _pull(self, image: str, auth: str, answered: Callable[[], None]) -> str:
+        """Pull an image. If the registry refuses all logins, try without one.
+
+        Docker Hub refuses a revoked login even for a public image, and `swarmd up` does not renew
+        the stored login of such an image.
+        """
+        try:
+            return await self._pull_with_logins(image, auth, answered)
+        except EngineError as error:
+            if auth and is_refused_login(error.message, image):
+                with contextlib.suppress(EngineError):  # the first error tells more
+                    return await self._engine.pull_image(image, "", answered)
+            raise
+
+    async def _pull_with_logins(self, image: str, auth: str, answered: Callable[[], None]) -> str:
         """Pull an image. If the registry refuses the swarm's login, try the service's own."""
         try:
             return await self._engine.pull_image(image, auth, answered)

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from swarmd.api.message import Request
-from swarmd.errors import BadRequestError, PreconditionError
+from swarmd.errors import BadRequestError, EngineError, PreconditionError
 from swarmd.explain.event_text import event_text
 from swarmd.model.node import Role
 from swarmd.model.task import Task
@@ -110,6 +110,17 @@ def test_whichever_login_has_expired_the_other_one_pulls(swarm: Swarm) -> None:
     assert create(swarm, "a", own="expired")
     swarm.world.registry.passwords[HOST] = "second"
     assert create(swarm, "b", own="second")
+
+
+def test_a_revoked_login_does_not_keep_a_public_image_away(
+    swarm: Swarm, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def admit_only_strangers(_registry: object, _host: str, password: str) -> None:
+        if password:
+            raise EngineError(500, "unauthorized: incorrect username or password")
+
+    monkeypatch.setattr(type(swarm.world.registry), "admit", admit_only_strangers)
+    assert create(swarm, "a", own="revoked")
 
 
 def test_a_fail_over_pulls_with_a_renewed_token_though_the_program_is_down(swarm: Swarm) -> None:
