@@ -1,5 +1,7 @@
 """Which user owns a container's private secrets."""
 
+import time
+
 import pytest
 
 from swarmd.agent.program_user import choose_owner, list_script_paths, needs_group_access
@@ -59,6 +61,22 @@ def test_the_owner_is_the_programs_user(program: Program, passwd: str, owner: in
 def test_a_start_script_names_the_user(script: str, owner: int) -> None:
     program = Program(variables={"APP_USER": "db"})
     assert choose_owner(ContainerSpec(), program, ADDED, [script]) == owner
+
+
+@pytest.mark.parametrize(
+    "script", ["su -s @" * 8000, "su a\n" * 10000, f"gosu {'$A' * 5000}"], ids=["su", "users", "$"]
+)
+def test_no_image_keeps_the_daemon_busy(script: str) -> None:
+    passwd = "".join(f"u{number}:x:0:0:::\n" for number in range(10000))
+    program = Program(variables={"A": "a" * 100_000})
+    start = time.process_time()
+    assert choose_owner(ContainerSpec(), program, passwd, [script]) == 0
+    assert time.process_time() - start < 1
+
+
+def test_a_long_path_is_searched_only_in_part() -> None:
+    path = ":".join(f"/{number}" for number in range(1000))
+    assert len(list_script_paths(Program(command=("run.sh",), variables={"PATH": path}))) < 20
 
 
 @pytest.mark.parametrize(
