@@ -70,9 +70,13 @@ def _hide(field: str, text: str | None) -> str | None:
 
 def _is_free_text(field: str) -> bool:
     if field.startswith(_LABELS):
-        label = field.partition("labels.")[2]
-        return not (label in _SHOWN_SETTINGS or label.startswith(_RECORD_PREFIX))
+        return is_hidden_label(field.partition("labels.")[2])
     return field in _COMMANDS or field.startswith(_FREE_VALUES)
+
+
+def is_hidden_label(label: str) -> bool:
+    """Whether the label's value is free text."""
+    return not (label in _SHOWN_SETTINGS or label.startswith(_RECORD_PREFIX))
 
 
 def hide_quoted_values(view: View, service_id: str, text: str) -> str:

@@ -7,6 +7,7 @@ middlewares, that restricts who may use the route, for example by a password.
 from collections.abc import Collection
 
 from swarmd.errors import InvalidArgumentError
+from swarmd.explain.hiding import is_hidden_label
 from swarmd.lib.advice import NextStep
 from swarmd.model.routing import routes
 from swarmd.model.routing.kept_access import Openings, find_omitted_guards
@@ -77,12 +78,7 @@ def check_guards_are_kept(
         for label in filter(omitted.get, GUARDS):
             raise InvalidArgumentError(
                 f"{new.name} gets the route {route.address} of {former.name}, but not its guard"
-            ).with_steps(
-                NextStep(
-                    f'to guard all its routes, add `{label}: "{omitted[label]}"` to deploy.labels'
-                ),
-                _advise_opening(label),
-            )
+            ).with_steps(_advise_guarding(former, label), _advise_opening(label))
         _check_middlewares(former, new, openings.guards)
     if old:
         _check_middlewares(old, new, openings.guards)
@@ -103,6 +99,13 @@ def _check_middlewares(old: ServiceSpec, new: ServiceSpec, opened: Collection[st
                 ),
                 _advise_opening(kind if is_known else routes.AUTH),
             )
+
+
+def _advise_guarding(former: ServiceSpec, label: str) -> NextStep:
+    if is_hidden_label(label):
+        return NextStep(f"to guard all its routes, copy {label} of {former.name} to deploy.labels")
+    entry = f'{label}: "{former.labels[label]}"'
+    return NextStep(f"to guard all its routes, add `{entry}` to deploy.labels")
 
 
 def _advise_opening(label: str) -> NextStep:

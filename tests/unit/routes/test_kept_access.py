@@ -145,6 +145,14 @@ def test_a_guard_follows_its_route_only_to_a_service_without_other_routes(shop):
 
 
 @slow
+def test_a_refusal_does_not_print_the_address_of_a_forward_auth(shop):
+    admin = service(OPEN | {FORWARD_AUTH: "auth:9091/verify?key=hush"})
+    deploy(shop, "docker", admin=admin, web=service({ROUTE: "b.test:80"}))
+    refusal = deploy(shop, "docker", web=service({ROUTE: "a.test:80,b.test:80"})).err
+    assert (f"copy {FORWARD_AUTH} of shop_admin" in refusal, "hush" in refusal) == (True, False)
+
+
+@slow
 @pytest.mark.parametrize("label", GUARDS)
 def test_an_empty_guard_is_refused(shop, label):
     for client in CLIENTS:
