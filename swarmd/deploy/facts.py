@@ -69,6 +69,9 @@ class ClientFacts:
     def find_secrets(self, names: Sequence[str]) -> dict[str, api.Payload]:
         return cast("dict[str, api.Payload]", named(self.client, "secret", names))
 
+    def find_configs(self, names: Sequence[str]) -> dict[str, api.Payload]:
+        return cast("dict[str, api.Payload]", named(self.client, "config", names))
+
     def find_last_specs(self, stack: str, names: set[str]) -> dict[str, api.ServiceSpec]:
         return fetch_last_specs(self.client, stack, names)
 

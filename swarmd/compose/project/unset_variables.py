@@ -5,7 +5,7 @@ unset.  So it is refused only where the value that it is part of differs from th
 """
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from swarmd.compose import api
@@ -62,13 +62,30 @@ def check_unset_variables(
         for document, note in _list_notes(loaded, name):
             use = _find_use(document, note)
             if use and _is_blanked(use, old, new):
-                raise _refuse(name, note, use)
+                raise _refuse(note, f"service {name}", use.entry or use.key, service=name)
         for variable, value in service.get("environment", {}).items():
             if value is None and _is_blanked(_Use("environment", variable), old, new):
                 raise loaded.place("services", name, "environment").refusal(
                     f"variable {variable} is not set, which would remove its deployed value: set "
                     f"it in .env. To do without it, write {variable}=${{{variable}-}}"
                 )
+
+
+def check_unset_in_configs(
+    loaded: Loaded,
+    specs: StackSpecs,
+    find_configs: Callable[[Sequence[str]], Mapping[str, api.Payload]],
+) -> None:
+    """Raise ComposeError if an unset variable would blank a part of a deployed config's `content`."""
+    notes = (note for document in loaded.documents for note in document.notes)
+    unset_by_key = {note.key: note for note in notes if note.text.endswith(UNSET_NOTE)}
+    for full_name, at in specs.configs.declared.items():
+        name = at.path[-1]
+        note = unset_by_key.get(f"configs.{name}.content")
+        deployed = find_configs([full_name]).get(full_name) if note else None
+        data = specs.configs.specs[full_name].get("Data")
+        if note and deployed and deployed["Spec"].get("Data") != data:
+            raise _refuse(note, f"config {name}", "content")
 
 
 def _list_notes(loaded: Loaded, service: str) -> Iterator[tuple[Document, Note]]:
@@ -130,8 +147,7 @@ def _look_up(value: object, path: tuple[str, ...]) -> object:
     return value
 
 
-def _refuse(service: str, note: Note, use: _Use) -> ComposeError:
-    what = use.entry or use.key
+def _refuse(note: Note, subject: str, what: str, *, service: str = "") -> ComposeError:
     if match := re.match(r"variable (\w+) is not set", note.text):
         problem = (
             f"variable {match[1]} is not set, which would blank the deployed value of {what}: set "
@@ -143,7 +159,7 @@ def _refuse(service: str, note: Note, use: _Use) -> ComposeError:
             "blank its deployed value: set it in .env. If it is meant to be empty, write ${NAME-}"
         )
     return ComposeError(
-        f"service {service}: {problem}",
+        f"{subject}: {problem}",
         file=note.file,
         line=note.line,
         service=service,

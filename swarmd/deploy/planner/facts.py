@@ -40,6 +40,9 @@ class Facts(Protocol):
     def find_secrets(self, names: Sequence[str]) -> Mapping[str, api.Payload]:
         """Return the secrets that have these names, by name.  Missing ones are left out."""
 
+    def find_configs(self, names: Sequence[str]) -> Mapping[str, api.Payload]:
+        """Return the same for configs, with their data."""
+
     def find_last_specs(self, stack: str, names: set[str]) -> Mapping[str, api.ServiceSpec]:
         """Return the last spec of each of these removed services, as far as the revisions have it."""
 

@@ -34,7 +34,7 @@ from swarmd.compose.project.risks import (
 from swarmd.compose.project.shared_networks import SharedNetworks, plan_shared_networks
 from swarmd.compose.project.tasks import check_data_nodes, choose_proxy_node
 from swarmd.compose.project.trees import find_roots
-from swarmd.compose.project.unset_variables import check_unset_variables
+from swarmd.compose.project.unset_variables import check_unset_in_configs, check_unset_variables
 from swarmd.compose.project.versions import name_checkout
 from swarmd.compose.reading.interpolate import UNSET_NOTE
 from swarmd.compose.selection import chosen, only
@@ -398,6 +398,7 @@ def plan_project(
     specs = data.specs(data.files.loaded)
     if not request.is_one_off:
         check_unset_variables(as_read, specs, swarm.services)
+        check_unset_in_configs(as_read, specs, facts.find_configs)
     _check_data(facts, data, binds, specs, warn)
     check_generated(
         facts, specs, warn, is_take_over=take_over is not None, supplied=request.supplied_secrets

@@ -7,6 +7,7 @@ import pytest
 from swarmd import compose
 from swarmd.compose.errors import ComposeError
 from swarmd.compose.project.unset_variables import check_unset_variables
+from tests.unit.stacks.simulated import simulated
 
 
 def check(before: dict, after: dict, variables_before: dict[str, str], **sections) -> None:
@@ -66,3 +67,21 @@ def test_the_name_of_a_volume_counts() -> None:
     web = {"volumes": ["data:/data"]}
     with pytest.raises(ComposeError, match="deployed value of volumes"):
         check(web, web, {"V": "live"}, volumes={"data": {"name": "data${V}"}})
+
+
+@pytest.mark.slow
+def test_the_content_of_a_config_counts(tmp_path, monkeypatch) -> None:
+    project = {
+        "services": {"web": {"image": "busybox", "configs": ["app"]}},
+        "configs": {"app": {"content": "password=${DB_PASSWORD}"}},
+    }
+    (tmp_path / "compose.yaml").write_text(json.dumps(project))
+    up = f"up -d --pull never -p shop -f {tmp_path}/compose.yaml"
+    with simulated(1, tmp_path) as shop:
+        shop.ok(up)
+        shop.ok(up)  # it has never been set
+        with monkeypatch.context() as patch:
+            patch.setenv("DB_PASSWORD", "hush")
+            shop.ok(up)
+        assert "config app: variable DB_PASSWORD is not set, which would blank" in shop(up).err
+        assert shop.state()["shop_app"] == b"password=hush"

@@ -53,6 +53,9 @@ class Known:
     def fetch_project(self, _stack: str) -> DeployedProject:
         return DeployedProject()
 
+    def find_configs(self, _names: Sequence[str]) -> dict:
+        return {}
+
     def list_verdicts(self, _stack: str) -> Sequence[Verdict]:
         return self.verdicts
 
