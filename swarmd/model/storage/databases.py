@@ -66,6 +66,10 @@ _DATABASES = (
 #: The images and programs of servers that write their `VOLUME` unasked, but mostly serve as caches.
 _CACHES = ("redis", "redis-server", "valkey", "valkey-server", "keydb", "dragonfly", "varnish")
 _PERSISTENCE = re.compile(r"""--appendonly[ =]["']?yes|--save[ =]["']?[1-9]""")
+#: A server's first argument names such a file, unless it is an option.
+_CONFIGURATION_FILE = re.compile(
+    r"""\.conf\b|--include\b|--flagfile\b|(redis|valkey|keydb)-server\s+["']?[\w/.$]"""
+)
 #: The images of other servers whose replicas form a cluster, and each need files of their own.
 _CLUSTERED = (
     *("cassandra", "clickhouse", "clickhouse-server", "cockroach", "consul", "couchdb"),
@@ -112,13 +116,18 @@ def keeps_own_files(spec: ServiceSpec) -> bool:
 
 
 def is_cache(spec: ServiceSpec) -> bool:
-    """Whether the spec runs a known cache, and its command does not ask it to keep its data."""
+    """Whether the spec runs a known cache, and its command does not ask it to keep its data.
+
+    A configuration file may ask for that, so a server with one is no cache.
+    """
     container = spec.task_template.container_spec
     if container is None:
         return False
     words = [*container.command, *container.args]
     names = {_get_image_name(spec), _get_program(_drop_entry_point(words))}
-    return not names.isdisjoint(_CACHES) and not _PERSISTENCE.search(" ".join(words))
+    line = " ".join(words)
+    may_keep_data = _PERSISTENCE.search(line) or _CONFIGURATION_FILE.search(line)
+    return not names.isdisjoint(_CACHES) and not may_keep_data
 
 
 def _get_image_name(spec: ServiceSpec) -> str:

@@ -77,6 +77,14 @@ DATA = {
     "an image's VOLUME": ended((ANONYMOUS, "/v")),
     "an anonymous volume that a cache asks for": ended(("", "/v"), image="redis"),
     "Redis with a journal": ended((ANONYMOUS, "/v"), image="redis", args=("--appendonly", "yes")),
+    "Redis with a configuration file": ended(
+        (ANONYMOUS, "/v"), image="redis", args=("redis-server", "/run/secrets/settings")
+    ),
+    "Valkey with only such a file": ended((ANONYMOUS, "/v"), image="valkey", args=("/my.conf",)),
+    "a script that names such a file": ended(
+        (ANONYMOUS, "/v"), image="redis", args=("sh", "-c", "exec redis-server '/etc/settings'")
+    ),
+    "Redis that includes one": ended((ANONYMOUS, "/v"), image="redis", args=("--include", "/a")),
 }
 NO_DATA = {
     "a named volume, which binds anyway": ended(("data", "/v")),
@@ -86,6 +94,9 @@ NO_DATA = {
     "a system path": ended(("/var/log", "/v")),
     "a VOLUME for temporary files": ended((ANONYMOUS, "/tmp")),
     "a cache's VOLUME": ended((ANONYMOUS, "/data"), image="redis:8"),
+    "a cache with options": ended(
+        (ANONYMOUS, "/data"), image="redis", args=("redis-server", "--maxmemory", "1g")
+    ),
     "opted out": ended(("/srv/files", "/v"), labels={STICKY: "no"}),
     "global": ended(("/srv/files", "/v"), replicas=None),
 }
