@@ -91,12 +91,16 @@ def list_folders_of_others(view: View, operation: Operation, node: Node) -> tupl
     return tuple(path for path in operation.folders if find_shared_source([path], used))
 
 
+def list_database_folders(spec: ServiceSpec) -> list[str]:
+    """Return the host folders in which the spec's known database has its files."""
+    sources = find_database_volumes(spec)
+    return [mount.path for mount in list_folder_mounts(spec) if mount.source in sources]
+
+
 def has_database_in_folder(view: View, service: Service, slot: int) -> bool:
     """Return whether a known database of this home has its files in a host folder."""
     return any(
-        mount.source in find_database_volumes(spec)
-        for spec in map(view.bound_spec, sharers(view, service, slot))
-        for mount in list_folder_mounts(spec)
+        list_database_folders(view.bound_spec(member)) for member in sharers(view, service, slot)
     )
 
 

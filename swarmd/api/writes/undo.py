@@ -20,7 +20,7 @@ from swarmd.api.writes.rollback import RollbackDecision
 from swarmd.api.writes.transaction import Transaction
 from swarmd.dispatcher.control.restart import may_run
 from swarmd.errors import ConflictError, PreconditionError, SwarmError
-from swarmd.lib.advice import NextStep
+from swarmd.lib.advice import NextStep, chain_steps
 from swarmd.model.features import REDO_LEVEL
 from swarmd.model.ids import RequestID, id_from
 from swarmd.model.names import NAMESPACE_LABEL, short_image
@@ -57,6 +57,7 @@ from swarmd.volumes.lost_saves import forget_copies
 from swarmd.volumes.phases import failed
 from swarmd.volumes.repository import location_of
 from swarmd.volumes.requests import list_host_paths, planned, queued
+from swarmd.volumes.slot_folders import has_database_in_folder, list_database_folders
 from swarmd.volumes.slots import bound_slots, find_slot, list_covering_slots
 from swarmd.volumes.status import status_text
 from swarmd.wire.times import rfc3339
@@ -147,6 +148,8 @@ class UndoDecision(RollbackDecision):
                 raise ConflictError(f"the one-off command {spec.name} still runs: let it end")
         self.lasting = tuple(super().decide())
         members = list_members(view, stack)
+        if save.release:  # an undo, which made any other save, has left the folders as they were
+            self._check_folders(members, save)
         self._write.add(
             [PutService(record=replace(service, order=Order.STOP)) for service in members]
         )
@@ -163,6 +166,16 @@ class UndoDecision(RollbackDecision):
 
     def _warn_of_migration(self, risk: str) -> None:
         """Do not warn, because the data is rolled back too."""
+
+    def _check_folders(self, members: Sequence[Service], save: Save) -> None:
+        """Refuse to start the former images on a database that the undo would not restore."""
+        for service in members:
+            if folders := list_database_folders(self._view.bound_spec(service)):
+                raise PreconditionError(
+                    f"nothing was changed, because {service.name} has its database in the host's "
+                    f"folder {folders[0]}, which --with-data does not restore. The former images "
+                    "would start on data that the release may have migrated"
+                ).with_steps(_advise_restoring(self._before, self._target.stack, save))
 
     def _restore(self, home: SavedHome) -> None:
         """Queue the home's restore, and add its description to `restored`."""
@@ -286,6 +299,40 @@ class UndoDecision(RollbackDecision):
         for stored in list_versions(view, stack, save.revision).values():
             if image := stored.migrated_by:
                 yield f"a one-off command may have migrated the saved data with {short_image(image)}"
+
+
+def _advise_restoring(view: View, stack: str, save: Save) -> NextStep:
+    """Return the way back by backups, which have the host folders too."""
+    members = list_members(view, stack)
+    times = {
+        f"{service.name}.{slot}": rfc3339(save.since)
+        for service, slot, _ in bound_slots(view)
+        if service in members and has_database_in_folder(view, service, slot)
+    }
+    has_backups = bool(times and location_of(view))
+    for home in save.homes:
+        times[home.subject] = home.backup.id if home.backup else rfc3339(save.since)
+    if has_backups:
+        restores = [
+            NextStep(
+                f"restore {slot} from its last backup before the release",
+                ("swarmd", "volume", "restore", "--at", at, slot),
+                "it sets the writes since that backup aside",
+                loses_data=True,
+            )
+            for slot, at in sorted(times.items())
+        ]
+    else:
+        restores = [NextStep("put back your own copy of the data from before the release")]
+    return chain_steps(
+        NextStep("stop the stack", ("swarmd", "-p", stack, "stop")),
+        *restores,
+        NextStep(
+            f"go back to revision {save.revision}",
+            ("swarmd", "stack", "rollback", stack, str(save.revision)),
+        ),
+        NextStep("start the stack", ("swarmd", "-p", stack, "start")),
+    )
 
 
 def _find_refusal(view: View, restore: Operation) -> str:
