@@ -10,6 +10,7 @@ from collections.abc import Iterable, Iterator, Mapping
 import msgspec
 from msgspec.structs import replace
 
+from swarmd.explain.hiding import hide_quoted_values
 from swarmd.health import deployments, hosts, jobs, upkeep
 from swarmd.health._docker_socket import find_socket_problems
 from swarmd.health._handovers import find_stalled_handovers
@@ -99,7 +100,7 @@ def relate_findings(
         grace = problem.grace
         if grace and problem.service_id and deployments.stack_key(problem.stack) in undecided:
             grace = max(grace, SLOW)  # wait for the deployment's outcome before notifying
-        cause = problem.cause[:_MAX_CAUSE_CHARS]
+        cause = _hide_values(view, problem)[:_MAX_CAUSE_CHARS]
         problems[key] = replace(
             problem, cause=cause, grace=grace, follows="" if root == key else root
         )
@@ -190,6 +191,17 @@ def examine(view: View, facts: Facts, crypto: Crypto, now: Timestamp) -> Iterato
     yield from upkeep.find_leftover_txt_records(view)
     yield from upkeep.logins(view)
     yield from upkeep.receivers(view)
+
+
+def _hide_values(view: View, problem: Problem) -> str:
+    """Return the cause without the values of variables, which a task's error may quote."""
+    if problem.service_id:
+        return hide_quoted_values(view, problem.service_id, problem.cause)
+    cause = problem.cause
+    if problem.topic is Topic.DEPLOYMENT and problem.stack:
+        for service in view.services_in(problem.stack):
+            cause = hide_quoted_values(view, service.id, cause)
+    return cause
 
 
 def _find_image_problems(view: View, service: Service) -> Iterator[Problem]:

@@ -12,7 +12,6 @@ from collections.abc import Set as AbstractSet
 
 from msgspec.structs import replace
 
-from swarmd.explain.hiding import hide_quoted_values
 from swarmd.health.find import Found
 from swarmd.health.notify.messages import alert, all_clear
 from swarmd.health.problem import BRIEF, MINUTE, Problem, Topic
@@ -142,8 +141,7 @@ class Watch:
             )
             if is_new and len(outbox) < MOST_NOTICES:
                 since = problem.since or self._first_seen_at[problem.follows or problem.key]
-                shown_effects = [_without_values(view, effect) for effect in effects]
-                outbox.append(alert(_without_values(view, problem), shown_effects, since))
+                outbox.append(alert(problem, effects, since))
                 if not open_incident:
                     counts[problem.stack] += 1
                 incidents[problem.key] = Incident(
@@ -207,8 +205,3 @@ def _concerns(receiver: Receiver, problem: Problem) -> bool:
     is_about_this_receiver = problem.key == f"receiver/{receiver.name}"
     is_watched = not receiver.stacks or problem.stack in receiver.stacks
     return is_bad_enough and is_watched and not is_about_this_receiver
-
-
-def _without_values(view: View, problem: Problem) -> Problem:
-    """Hide the variables that a task's error quotes, because a message leaves the swarm."""
-    return replace(problem, cause=hide_quoted_values(view, problem.service_id, problem.cause))

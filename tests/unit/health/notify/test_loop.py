@@ -337,7 +337,7 @@ def test_a_bug_in_a_delivery_is_shown_with_its_receiver(shop: Shop, monkeypatch)
     assert "internal error (KeyError)" in shop.ok("notify ls")
 
 
-def test_a_message_and_the_history_hide_a_variable_that_a_task_quotes(shop: Shop) -> None:
+def test_a_message_status_and_the_history_hide_a_variable_that_a_task_quotes(shop: Shop) -> None:
     add(shop, "ops", "--log-lines 5")
     variables = {"IN_LOG": "is broken", "IN_CAUSE": "exited with", "IN_ERROR": "non-zero"}
     shop.deploy({"web": {"image": "broken", "environment": variables}})
@@ -345,5 +345,21 @@ def test_a_message_and_the_history_hide_a_variable_that_a_task_quotes(shop: Shop
     (message,) = got(shop)
     assert "(hidden) 1" in message.body
     assert message.body.endswith("it (hidden)")
+    for command in ("status", "status --all", "status --json"):
+        status = shop(command).out
+        assert "(hidden) 1" in status
+        assert not [value for value in variables.values() if value in status]
     assert "(hidden) exit (1)" in shop.ok("history shop")
     assert "non-zero exit (1)" in shop.ok("history shop --show-values")
+
+
+def test_the_cause_of_a_failed_deployment_hides_such_a_variable_too(shop: Shop) -> None:
+    shop.deploy({"web": {}})
+    shop.wait(20)
+    files = shop.write({"web": {"image": "broken", "environment": {"IN_CAUSE": "exited with"}}})
+    assert shop(f"stack deploy --atomic {files}").code == 1
+    shop.wait(20)
+    status = shop("status --json").out
+    assert "the deployment of shop failed" in status
+    assert "exited with" not in status
+    assert "(hidden)" in status
