@@ -35,6 +35,7 @@ The other modules are:
     data_notes     warns of volumes that would lose their data in a swarm of several nodes
     pin            reads `x-swarmd-swarm`, which limits the swarms that a project is deployed to
     fixed_options  finds changes that cannot be applied to an existing network or volume
+    unset_variables  refuses an unset variable that would blank a deployed value
     unstartable    finds invalid paths, with which the engine would refuse to start a container
 
 There are two dialects.  A "stack" is read in that of `docker stack deploy`, and a "project", which

@@ -23,6 +23,11 @@ from swarmd.compose.data_notes import placement_notes
 from swarmd.compose.fixed_options import find_changed_networks, find_changed_volumes
 from swarmd.compose.notes import merge_notes
 from swarmd.compose.payloads import ReadData
+from swarmd.compose.unset_variables import (
+    check_unset_in_configs,
+    check_unset_variables,
+    has_unset_variables,
+)
 from swarmd.compose.unstartable import start_notes
 from swarmd.deploy import answers
 from swarmd.deploy.commit import TOO_LARGE_WARNING, Commit
@@ -73,6 +78,10 @@ def prepare(
     for note in merge_notes((*loaded.notes, *start_notes(loaded))):
         messages.warn(in_lines(str(note)))
     specs = compose.specs(loaded, stack, read_data=read_data)
+    if has_unset_variables(loaded):
+        deployed = (service["Spec"] for service in _fetch_services(client, stack))
+        check_unset_variables(loaded, specs, {spec["Name"]: spec for spec in deployed})
+        check_unset_in_configs(loaded, specs, lambda _: _fetch_payloads(client, specs.configs))
     if specs.secrets.generators:
         from swarmd.deploy.generated import check_generated  # noqa: PLC0415 - slow to import
 
@@ -203,10 +212,14 @@ def _fetch_grants(client: Client) -> list[list[str]]:
     ]
 
 
+def _fetch_services(client: Client, stack: str) -> list[api.Service]:
+    stack_filter = filters({"label": [f"{NAMESPACE_LABEL}={stack}"]})
+    return cast("list[api.Service]", client.list("/services", stack_filter))
+
+
 def _fetch_existing(client: Client, specs: compose.StackSpecs) -> compose.Existing:
-    stack_filter = filters({"label": [f"{NAMESPACE_LABEL}={specs.stack}"]})
     return compose.Existing(
-        services=cast("list[api.Service]", client.list("/services", stack_filter)),
+        services=_fetch_services(client, specs.stack),
         networks=cast("list[api.Network]", client.list("/networks")),
         secrets=list(_fetch_payloads(client, specs.secrets).values()),
         configs=list(_fetch_payloads(client, specs.configs).values()),

@@ -53,5 +53,4 @@ These modules deal with the other settings of services:
     reservations     leaves out the reservations that no node could fit
     hosts            warns of services that depend on their host, but may run on any node
     departures       lists where tasks will not behave as Compose's containers do
-    unset_variables  refuses an unset variable that would blank a deployed value
 """

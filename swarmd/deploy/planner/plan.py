@@ -34,10 +34,10 @@ from swarmd.compose.project.risks import (
 from swarmd.compose.project.shared_networks import SharedNetworks, plan_shared_networks
 from swarmd.compose.project.tasks import check_data_nodes, choose_proxy_node
 from swarmd.compose.project.trees import find_roots
-from swarmd.compose.project.unset_variables import check_unset_in_configs, check_unset_variables
 from swarmd.compose.project.versions import name_checkout
 from swarmd.compose.reading.interpolate import UNSET_NOTE
 from swarmd.compose.selection import chosen, only
+from swarmd.compose.unset_variables import check_unset_in_configs, check_unset_variables
 from swarmd.deploy.login_headers import select_login
 from swarmd.deploy.messages import SILENT, Messages, record_warnings
 from swarmd.deploy.planner._binds import plan_binds

@@ -6,7 +6,7 @@ import pytest
 
 from swarmd import compose
 from swarmd.compose.errors import ComposeError
-from swarmd.compose.project.unset_variables import check_unset_variables
+from swarmd.compose.unset_variables import check_unset_variables
 from tests.unit.stacks.simulated import simulated
 
 

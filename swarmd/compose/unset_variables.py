@@ -49,6 +49,15 @@ class _Use(NamedTuple):
     entry: str = ""
 
 
+def has_unset_variables(loaded: Loaded) -> bool:
+    """Return whether `check_unset_variables` has anything to compare with the deployed specs."""
+    notes = (note for document in loaded.documents for note in document.notes)
+    environments = (service.get("environment", {}) for service in loaded.model["services"].values())
+    return any(note.text.endswith((UNSET_NOTE, EMPTIED_NOTE)) for note in notes) or any(
+        None in environment.values() for environment in environments
+    )
+
+
 def check_unset_variables(
     loaded: Loaded, specs: StackSpecs, deployed: Mapping[str, api.ServiceSpec]
 ) -> None:
