@@ -11,7 +11,7 @@ from swarmd.cli.command import LazyGroup
 from swarmd.cli.help.overlaps import OVERLAPS, find_overlaps
 from swarmd.cli.help.page import DURATION_NOTE, group_commands, group_options, list_examples
 from swarmd.cli.main import root
-from swarmd.model.settings import ENCRYPT_DATA, SETTINGS
+from swarmd.model.settings import ENCRYPT_DATA, SETTINGS, STICKY
 
 PAGE = Path(__file__).parents[1] / "docs/reference/commands.md"
 SETTINGS_PAGE = PAGE.with_name("settings.md")
@@ -34,7 +34,7 @@ def page() -> str:
 
 
 #: Switches whose absence is not the same as "no".
-_UNSET = {ENCRYPT_DATA: "unless both are private"}
+_UNSET = {ENCRYPT_DATA: "unless both are private", STICKY: "if the slot has data"}
 
 
 def settings_page() -> str:
