@@ -66,6 +66,7 @@ REASONS: Mapping[Cause, str] = {
     Cause.NO_ROOM_BESIDE: "its replacement had no room while it ran",
     Cause.CANARY: "the new version runs as a canary first",
     Cause.NO_CANARY: "no earlier version had worked, which a canary could run beside",
+    Cause.ONE_WRITER: "a canary would have written to the data beside its task",
     Cause.CANARY_ENDED: "it was a canary, and {0}",
     Cause.VERSION_PROVEN: "its tasks worked",
     Cause.NEW_REVISION: "a secret or config got new data",

@@ -48,6 +48,7 @@ class Cause(StrEnum):
     NO_ROOM_BESIDE = "no-room-beside"
     CANARY = "canary"
     NO_CANARY = "no-canary"
+    ONE_WRITER = "one-writer"
     CANARY_ENDED = "canary-ended"
     VERSION_PROVEN = "version-proven"
     NEW_REVISION = "new-revision"

@@ -11,7 +11,7 @@ from swarmd.dispatcher.scheduler.stateful import has_one_writer
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.node import PoolState
 from swarmd.model.service import Service
-from swarmd.model.settings import BACKUP, failover_max_loss
+from swarmd.model.settings import BACKUP, CANARY, failover_max_loss
 from swarmd.model.spec import ServiceSpec, UpdateOrder
 from swarmd.model.storage.coverage import describe_unmirrored_mounts, describe_unsaved_mounts
 from swarmd.model.storage.homes import describe_failover_cost, describe_lost_protection
@@ -82,6 +82,13 @@ def describe_stopping_first(view: View, service: Service, spec: ServiceSpec) -> 
     """Say that an update stops first for data that the spec does not show: `two_writers` cannot."""
     binding = view.binding_of(service)
     config = spec.update_config
+    if binding and spec.labels.get(CANARY) and has_one_writer(view, service):
+        return [
+            (
+                "an update replaces the task without a canary, because both would write to its "
+                f"data. If that is safe, add the label {TWO_WRITERS}=yes"
+            )
+        ]
     if binding is None or config is None or config.order is not UpdateOrder.START_FIRST:
         return []
     paths = [*binding.folders, *(mount.target for mount in binding.image_volumes)]

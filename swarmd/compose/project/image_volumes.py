@@ -3,6 +3,9 @@
 When Compose recreates a container, it passes these volumes on to the new container.  A new task
 would get new, empty volumes instead.  So each volume gets a name that is derived from its service,
 its path and the task's slot.  From then on it is a named volume like any other.
+
+A single replica whose tasks overlap in an update gets no such name, which would end the overlap.
+The leader keeps its volume once a task has written to it, as for a plain stack.
 """
 
 import posixpath
@@ -31,6 +34,8 @@ class Naming(NamedTuple):
     kept: Paths
     #: The warning for each service whose tasks will each start with empty volumes.
     warnings: Mapping[str, str]
+    #: The paths whose volumes stay anonymous, and which the leader keeps once they are written.
+    left_to_leader: Paths
 
 
 def make_source(stack: str, spec: api.ServiceSpec, path: str) -> str:
@@ -52,15 +57,18 @@ def plan_names(
     declared: Paths,
     deployed: Mapping[str, api.ServiceSpec],
     completed: Collection[str],
+    bindable: Collection[str] = (),
 ) -> Naming:
     """Decide which unnamed volumes get a name.  Raises ComposeError.
 
     `declared` has the `VOLUME` paths of each service's image.  `completed` names the services that
     have run to their end.  They get no new mount, because that would run them again.
+    `bindable` names those whose anonymous volumes the leader is able to keep.
     """
     services = specs.services
     paths_to_name = {}
     warnings = {}
+    left_to_leader = {}
     for name, spec in services.items():
         paths = sorted(_find_unnamed(name, services, declared))
         if not paths or spec["Labels"].get(COMPOSE) != "yes":
@@ -76,14 +84,16 @@ def plan_names(
             )
         if name in completed and not already_named:
             obstacle = "a new mount would run it again"
-        if obstacle:
+        if name in bindable and _is_overlapping_replica(spec):
+            left_to_leader[name] = paths
+        elif obstacle:
             warnings[name] = (
                 f"Each new task of {name} starts empty at {', '.join(paths)}, because {obstacle}. "
                 "If it keeps data there, mount a named volume"
             )
         else:
             paths_to_name[name] = paths
-    return Naming(paths_to_name, warnings)
+    return Naming(paths_to_name, warnings, left_to_leader)
 
 
 def list_lost_paths(
@@ -198,6 +208,13 @@ def _explain_obstacle(name: str, services: Mapping[str, api.ServiceSpec]) -> str
         ):
             return f"it cannot be tied to one node with its partner {other}"
     return ""
+
+
+def _is_overlapping_replica(spec: api.ServiceSpec) -> bool:
+    """Return whether only `start-first` or a canary keeps a single replica's volumes unnamed."""
+    is_single = "Replicated" in spec["Mode"] and not has_replicas(spec)
+    is_free = spec["Labels"].get(STICKY) == "no"
+    return is_single and bool(_explain_own_obstacle(spec)) and not (is_free or list_partners(spec))
 
 
 def _explain_own_obstacle(spec: api.ServiceSpec) -> str:

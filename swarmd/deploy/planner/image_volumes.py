@@ -34,12 +34,19 @@ from swarmd.deploy.planner.tasks import TaskPlan
 from swarmd.errors import ErrorCode, PreconditionError
 from swarmd.lib.printable import one_line
 from swarmd.model.deployment.project import COMPOSE, read_adopted_paths
-from swarmd.model.features import IMAGE_VOLUMES_LEVEL
+from swarmd.model.features import IMAGE_VOLUMES_LEVEL, LEVEL_0_7
 from swarmd.model.names import BUILT, is_image, tagged_image
 from swarmd.model.settings import is_sticky
 from swarmd.model.storage.operation import INCOMING_INFIX, KEPT_SUFFIX
 from swarmd.model.storage.undeclared import UNDECLARED_DATA, has_undeclared_data
-from swarmd.model.storage.volumes import SHARED_HOME, UNNAMED, clean_paths, expand_slot, home_slot
+from swarmd.model.storage.volumes import (
+    SHARED_HOME,
+    TWO_WRITERS,
+    UNNAMED,
+    clean_paths,
+    expand_slot,
+    home_slot,
+)
 
 
 def look_up_volumes(
@@ -100,11 +107,20 @@ class VolumePlanner:
         plan: the given plan, with the mounts and homes that are known so far.
     """
 
-    def __init__(self, facts: Facts, plan: DataPlan, tasks: TaskPlan, declared: Paths) -> None:
+    def __init__(
+        self,
+        facts: Facts,
+        plan: DataPlan,
+        tasks: TaskPlan,
+        declared: Paths,
+        *,
+        is_take_over: bool = False,
+    ) -> None:
         """Plan with the images' `declared` paths, by short service name.  Raises SwarmError."""
         self.facts = facts
         self._base_plan = plan
         self._tasks = tasks
+        self._is_take_over = is_take_over
         self._stack = plan.stack
         self._swarm = plan.swarm
         self._selected_services = {
@@ -127,9 +143,14 @@ class VolumePlanner:
         progress = self._tasks.progress
         completed = {name for name in progress if progress[name]["Text"].startswith("completed")}
         naming = plan_names(
-            whole, paths, self._swarm.services, completed - set(self._tasks.stopped)
+            whole,
+            paths,
+            self._swarm.services,
+            completed - set(self._tasks.stopped),
+            self._list_bindable(whole),
         )
         self._warnings = naming.warnings
+        self._left_to_leader = naming.left_to_leader
         # An anonymous volume cannot be adopted on a node with an older swarmd, or for a service
         # that is not being deployed.  Such a service keeps only the mounts that it already has.
         kept = {}
@@ -156,6 +177,17 @@ class VolumePlanner:
         self._services = self._specs.services
         self._check_silent_nodes()
         self._plan_homes()
+
+    def _list_bindable(self, specs: compose.StackSpecs) -> set[str]:
+        """Return the services whose anonymous volumes the leader is able to keep.
+
+        It knows neither undeclared data, nor the volumes of Compose's containers.
+        """
+        versions = self._tasks.versions
+        levels = (versions, *versions.get("Nodes", {}).values())
+        if self._is_take_over or any(level.get("FeatureLevel", 0) < LEVEL_0_7 for level in levels):
+            return set()
+        return specs.services.keys() - self._with_undeclared_data
 
     def _find_adopted(self, kept: Paths) -> Paths:
         deployed = self._swarm.services
@@ -220,9 +252,10 @@ class VolumePlanner:
     def _must_preserve(self, name: str, specs: compose.StackSpecs) -> bool:
         """Return whether the service's anonymous volumes must be kept.
 
-        They need not be kept if an earlier plan has already warned that each task starts empty.
+        They need not be kept if an earlier plan has already warned that each task starts empty, or if
+        the leader keeps them.
         """
-        if specs.services[name]["Labels"].get(COMPOSE) == "no":
+        if specs.services[name]["Labels"].get(COMPOSE) == "no" or name in self._left_to_leader:
             return False
         return name not in self._warnings or COMPOSE not in self._swarm.services[name]["Labels"]
 
@@ -304,6 +337,11 @@ class VolumePlanner:
                     yield f"{short_name} keeps {paths} in a volume of each node"
                 elif SHARED_HOME not in spec["Labels"]:
                     yield f"each replica of {short_name} stays on its node, with its own {paths}"
+            if paths := ", ".join(self._left_to_leader.get(name, ())):
+                yield Remark(
+                    f"once {short_name} has written to {paths}, it keeps that data on its node, and "
+                    f"is updated stop-first, unless it has the label {TWO_WRITERS}=yes"
+                )
             if (
                 name in self._with_undeclared_data
                 and name not in self._warnings
@@ -348,7 +386,11 @@ class VolumePlanner:
     ) -> "VolumePlanner":
         """Return a new plan that also knows these images, and show what it adds to this one."""
         new_planner = VolumePlanner(
-            self.facts, self._base_plan, self._tasks, {**self._declared_by_short_name, **declared}
+            self.facts,
+            self._base_plan,
+            self._tasks,
+            {**self._declared_by_short_name, **declared},
+            is_take_over=self._is_take_over,
         )
         new_planner._check_unknown_images()
         shown_lines = {*self.warnings(), *self.plan.lines(), *self.lines(filled)}

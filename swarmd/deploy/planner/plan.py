@@ -388,7 +388,9 @@ def plan_project(
     if not request.is_one_off:
         declared_volumes = look_up_volumes(facts, project.name, data.files.loaded, swarm)
         declared_volumes |= take_over.anonymous_targets if take_over else {}
-        volumes = VolumePlanner(facts, data, tasks, declared_volumes)
+        volumes = VolumePlanner(
+            facts, data, tasks, declared_volumes, is_take_over=take_over is not None
+        )
         # A stopped server whose anonymous volumes are adopted loses no data when it starts again.
         # Its obstacle in `TaskPlan.stopped` therefore becomes "", which means none.
         stopped_adopters = dict.fromkeys(volumes.adopters & tasks.stopped.keys(), "")

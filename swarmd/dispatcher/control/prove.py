@@ -18,6 +18,7 @@ from swarmd.dispatcher.control.slots import Cleanliness, current_tasks
 from swarmd.dispatcher.control.step import NOTHING, Step, earliest, update_config
 from swarmd.dispatcher.control.versions import last_good, list_failed_releases
 from swarmd.dispatcher.scheduler.readiness import has_completed, is_confirmed
+from swarmd.dispatcher.scheduler.stateful import has_one_writer
 from swarmd.model.features import CANARY_LEVEL, GOOD_VERSIONS_LEVEL
 from swarmd.model.ids import Version
 from swarmd.model.reason import Cause, Reason
@@ -67,11 +68,19 @@ def prove_before_canary(view: View, service: Service, now: Timestamp) -> Step:
     If no earlier version has worked, the new version is promoted at once, and updates without
     canaries.  Otherwise, if an earlier version were proven later, the new tasks would become
     canaries although the old tasks have already stopped.
+
+    It is also promoted if the slot's data bears only one writer, since no canary could start.
     """
     current = view.current(service)
-    if CANARY not in current.spec.labels or current.is_promoted or last_good(view, service):
+    if CANARY not in current.spec.labels or current.is_promoted:
         return NOTHING
     if level_of(view.cluster) < CANARY_LEVEL or len(view.specs_of(service.id)) == 1:
+        return NOTHING
+    cannot_overlap = current.is_untried and has_one_writer(view, service)
+    if cannot_overlap and not any(task.running_at for task in current_tasks(view, service)):
+        put = PutSpec(record=replace(current, is_promoted=True), reason=Reason(Cause.ONE_WRITER))
+        return Step(changes=(put,))
+    if last_good(view, service):
         return NOTHING
     earlier = _prove_earlier_version(view, service, now)
     if earlier.changes:

@@ -14,6 +14,8 @@ class Volume(TypedDict, total=False):
     State: str
     Stack: str
     IsAnonymous: bool
+    #: whether the swarm keeps it for a service's data
+    IsKept: bool
     #: the names of the slots and other containers that use it
     UsedBy: list[str]
     ForeignContainers: list[str]

@@ -12,8 +12,8 @@ from msgspec.structs import replace
 
 from swarmd.model.containers.container_options import options_of
 from swarmd.model.deployment.project import is_compose
-from swarmd.model.settings import STICKY, is_one_off
-from swarmd.model.spec import ModeKind, Mount, ServiceSpec
+from swarmd.model.settings import CANARY, STICKY, is_one_off
+from swarmd.model.spec import ModeKind, Mount, ServiceSpec, UpdateOrder
 from swarmd.model.storage.databases import is_cache
 from swarmd.model.storage.volumes import clean_paths
 from swarmd.model.storage.writers import is_within
@@ -28,12 +28,22 @@ _MAX_TARGET_CHARS = 1024
 
 
 def may_be_bound(spec: ServiceSpec) -> bool:
-    """Whether the leader may bind the service to its data.  `swarmd up` does that by labels."""
+    """Whether the leader may bind the service to its data.
+
+    `swarmd up` does that by labels, except for a service whose tasks overlap in an update: a label
+    would end that even if the service never writes.
+    """
     return (
         spec.mode.kind is ModeKind.REPLICATED
         and spec.labels.get(STICKY) != "no"
-        and not (is_one_off(spec.labels) or is_compose(spec))
+        and not is_one_off(spec.labels)
+        and (not is_compose(spec) or _asks_for_overlap(spec))
     )
+
+
+def _asks_for_overlap(spec: ServiceSpec) -> bool:
+    orders = [config.order for config in (spec.update_config, spec.rollback_config) if config]
+    return UpdateOrder.START_FIRST in orders or bool(spec.labels.get(CANARY))
 
 
 def find_mount(spec: ServiceSpec, target: str) -> Mount | None:

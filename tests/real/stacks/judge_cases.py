@@ -245,13 +245,13 @@ CASES = {
         {"write": shell("store", "touch /anonymous/row /db/data/row")},
         difference=Difference("store", {"up after down": "2"}),
     ),
-    "the image's `VOLUME` in a job, or with `start-first` or `swarmd.canary`": Case(
+    "the image's `VOLUME` in a job, or in several replicas with `start-first` or `swarmd.canary`": Case(
         """
         rolling:
           build: rolling
           image: null
           environment: [EDITION]
-          deploy: {update_config: {order: start-first}}
+          deploy: {replicas: 2, update_config: {order: start-first}}
         """,
         shell("rolling", "ls /cache"),
         {"up": "", "write": "row", "up after down": ""},

@@ -155,11 +155,12 @@ def test_scaling_a_command_and_another_image_leave_the_data_alone(site: Site) ->
 
 def test_the_anonymous_volumes_of_deployed_tasks_are_adopted(site: Site) -> None:
     services = {"db": {}, "web": TWO, "agent": {"deploy": {"mode": "global"}}}
-    write(**services, edge=START_FIRST)
+    edge = {"deploy": START_FIRST["deploy"] | {"replicas": 2}}
+    write(**services, edge=edge)
     run(site, DEPLOY)
     rows = write_rows(site, *services)
     write_rows(site, "edge")
-    write(**services, edge=START_FIRST | {"command": "new"})
+    write(**services, edge=edge | {"command": "new"})
     shown = run(site, "swarmd up --dry-run", 2)
     assert shown.count("with its files") == len(rows) == 5
     assert "Each new task of edge starts empty at /v" in shown
@@ -176,13 +177,51 @@ def test_the_anonymous_volumes_of_deployed_tasks_are_adopted(site: Site) -> None
     for command in ("swarmd stack rollback blog", "swarmd service rollback blog_db"):
         assert "blog_db would start empty at /v" in run(site, command, 1)
     assert read_rows(site, *services) == rows
-    write(**services, edge=START_FIRST)
+    write(**services, edge=edge)
     run(site, DEPLOY)
     replicated = {task: lines for task, lines in rows.items() if "agent" not in str(task)}
     assert read_rows(site, "db", "web") == replicated
-    write(**services, edge=START_FIRST | {"command": "new"})
-    assert run(site, UP).count("-before-TIME") == 3
+    write(**services, edge=edge | {"command": "new"})
+    assert run(site, UP).count("-before-TIME") == 4
     assert read_rows(site, *services) == rows
+
+
+@pytest.mark.parametrize("first", ["swarmd up", DEPLOY])
+@pytest.mark.parametrize(
+    "keys", [START_FIRST, {"deploy": {"labels": {"swarmd.canary": "10%"}}}], ids=["order", "canary"]
+)
+def test_a_single_replica_whose_tasks_would_overlap_keeps_what_it_has_written(
+    site: Site, keys: dict[str, Any], first: str
+) -> None:
+    write(db=keys)
+    run(site, first)
+    rows = write_rows(site, "db")
+    site.user.wait(20)
+    (task,) = list_tasks(site, "db")
+    run(site, first)
+    assert [other.id for other in list_tasks(site, "db")] == [task.id]
+    running = []
+    on_act = site.world.on_act
+    site.world.on_act = lambda *_: running.append(len(locate(site, "db")))
+    write(db=keys | {"command": "new"})
+    shown = run(site, "swarmd up")
+    site.world.on_act = on_act
+    assert "empty" not in shown
+    assert "add the label swarmd.two-writers=yes" in shown
+    assert read_rows(site, "db") == rows
+    assert max(running) == 1
+    assert "Nothing had to change" in run(site, "swarmd up")
+    run(site, "swarmd down")
+    run(site, "swarmd up")
+    assert read_rows(site, "db") == rows
+    run(site, "swarmd down --volumes")
+    run(site, "swarmd up")
+    assert read_rows(site, "db") == {"db.1": []}
+    rows = write_rows(site, "db")
+    site.user.wait(20)
+    write(db={})
+    run(site, "swarmd up")
+    assert read_rows(site, "db") == rows
 
 
 def test_a_failure_action_does_not_go_back_to_an_empty_volume(site: Site) -> None:

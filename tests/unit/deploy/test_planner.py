@@ -148,7 +148,7 @@ def test_the_home_follows_the_data() -> None:
 
 
 def test_showing_a_plan_does_not_change_it() -> None:
-    order = "deploy: {update_config: {order: start-first}}"
+    order = "deploy: {replicas: 2, update_config: {order: start-first}}"
     known = Known(image={"Hostname": "n1", "ImageID": "i", "Volumes": ["/cache"]})
     made = plan(known, DB, f"web: {{image: web, {order}}}")
     lines = list(made.describe())
