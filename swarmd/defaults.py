@@ -40,5 +40,7 @@ AS_HEADER = "x-swarmd-as"
 FOLLOWER_SOCKET = "/run/swarmd-follower.sock"
 #: The first words of a warning in `docker info`.  `swarm update` finds the warning by them.
 API_PROBLEM = "the remote API does not follow its settings on this manager"
+#: The key of the problem that lasts until all pairs of nodes encrypt that are to.
+ENCRYPTION_PROBLEM = "encryption"
 #: The size limit for the headers of a request or a response on an HTTP route.
 MAX_HEADER_BYTES = 32 * 1024

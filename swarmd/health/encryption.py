@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 
-from swarmd.defaults import TUNNEL_PORT
+from swarmd.defaults import ENCRYPTION_PROBLEM, TUNNEL_PORT
 from swarmd.health.problem import Problem, Topic
 from swarmd.lib.advice import NextStep
 from swarmd.model.features import LEVEL_0_7
@@ -25,7 +25,7 @@ def find_plain_traffic(view: View) -> Iterator[Problem]:
     paired = [node for node in list_paired(view, wanted) if node.description]
     older = [node for node in paired if node.feature_level < LEVEL_0_7]
     unable = [node for node in paired if node.description and not node.description.tunnel_key]
-    plain = [] if is_enforced else [node for pair in list_plain_pairs(view) for node in pair]
+    pairs = [] if is_enforced else list_plain_pairs(view)
     if older:
         yield _describe(
             f"traffic with {_join_names(older)} is not encrypted",
@@ -39,22 +39,29 @@ def find_plain_traffic(view: View) -> Iterator[Problem]:
             "WireGuard is missing",
             NextStep(TUNNEL_REMEDY),
         )
-    elif plain:
+    elif pairs:
+        plain = [node for pair in pairs for node in pair]
         numbers = {node.description.tunnel_port for node in plain if node.description}
         ports = " and ".join(f"{number or TUNNEL_PORT}/udp" for number in sorted(numbers))
         down = [node for node in plain if node.status.state is NodeState.DOWN]
         yield _describe(
-            f"traffic between {_join_names(plain)} is not encrypted",
+            f"traffic {_name_ends(pairs)} is not encrypted",
             "nothing passes their tunnel, so anybody on the way can read and forge that traffic",
             NextStep(f"open {ports} between the hosts, in both directions"),
-            NextStep("if it is open, look for the cause", ("swarmd", "doctor")),
+            NextStep("find the rule that blocks it, or another cause", ("swarmd", "doctor")),
             *([NextStep(f"start {_join_names(down)} again, or remove it")] if down else []),
+        )
+    elif paired and not is_enforced:
+        yield _describe(
+            "traffic between the nodes is not all encrypted yet",
+            "they still try their tunnels",
+            NextStep("wait for some seconds"),
         )
 
 
 def _describe(title: str, cause: str, *steps: NextStep) -> Problem:
     return Problem(
-        key="encryption",
+        key=ENCRYPTION_PROBLEM,
         topic=Topic.NETWORK,
         severity=Severity.CRITICAL,
         title=title,
@@ -62,6 +69,15 @@ def _describe(title: str, cause: str, *steps: NextStep) -> Problem:
         command="swarmd doctor",
         steps=steps,
     )
+
+
+def _name_ends(pairs: Sequence[tuple[Node, Node]]) -> str:
+    """Name the one node that is in all these pairs, which is the likely cause, or else all nodes."""
+    nodes = [node for pair in pairs for node in pair]
+    common_ids = set.intersection(*({node.id for node in pair} for pair in pairs))
+    if len(common_ids) == 1:
+        return f"with {_join_names([node for node in nodes if node.id in common_ids])}"
+    return f"between {_join_names(nodes)}"
 
 
 def _join_names(nodes: Sequence[Node]) -> str:

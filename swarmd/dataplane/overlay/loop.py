@@ -370,7 +370,7 @@ class OverlayLoop:
                 n.id for n in work.networks if n.is_exposed and self._list_guarded_vnis
             )
             # A refused network is not retried until a caller asks for it or the period is over.
-            is_complete = outcome.is_tidy and not (self.tunnel.problem or self._exposed)
+            is_complete = outcome.is_tidy and self.tunnel.is_settled and not self._exposed
             pause_s = self._check_interval.pause_after(now - started_at) if is_complete else AGAIN_S
             if any(network.links or network.cut_off for network in work.networks):
                 self._on_made()

@@ -122,6 +122,11 @@ class Tunnel:
                 await self._use_key()
                 self._on_key()
 
+    @property
+    def is_settled(self) -> bool:
+        """Whether nothing calls for another round soon."""
+        return not (self.problem or self._peers.has_waiting_peer)
+
     def invite(self, guest: TunnelEnd) -> None:
         """Let a joining host shake hands, from the next round on.  None of its packets gets in."""
         self._guests[guest] = asyncio.get_running_loop().time() + _GUEST_S
@@ -212,6 +217,7 @@ class Tunnel:
                     await self._kernel.run(program, "-w", "-D", *rule)
         await self._kernel.nft(removal(_TABLE))
         self._may_be_up = False
+        self._peers = Peers()
         self.warning = ""
         return True
 

@@ -5,6 +5,7 @@ WireGuard learns the node's real endpoint from those keepalives.  So a learned e
 while packets arrive.  Unchanged peers are never written, because that can lose packets.
 """
 
+import math
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
@@ -55,8 +56,10 @@ class Peers:
     def __init__(self) -> None:
         #: The last activity of each peer, by public key.
         self._activity: dict[str, _PeerActivity] = {}
-        #: When each peer was added to the link, or 0 if it was there before.
+        #: When each peer was added to the link, or minus infinity if it was there before.
         self._added_at: dict[str, Seconds] = {}
+        #: Whether a new peer waits for its data path, which it gets once its packets arrive.
+        self.has_waiting_peer = False
 
     def changes(self, listed: Iterable[str], peers: Iterable[Peer], now: Seconds) -> list[str]:
         """Return the arguments of `wg set`.  `listed` has the peers' lines of `wg show … dump`."""
@@ -69,8 +72,15 @@ class Peers:
             key: self._measure_silence(peer.end, rows.get(key, _Row()), now)
             for key, peer in wanted.items()
         }
-        self._added_at = {key: self._added_at.get(key, 0) if key in rows else now for key in wanted}
+        self._added_at = {
+            key: self._added_at.get(key, -math.inf) if key in rows else now for key in wanted
+        }
         owners = _choose_owners(wanted.values(), rows, silence, self._added_at)
+        self.has_waiting_peer = any(
+            owners[peer.end.address] != key and now - self._added_at[key] < STALE_S
+            for key, peer in wanted.items()
+            if peer.is_partner
+        )
         arguments: list[str] = []
         for key in rows:
             if key not in wanted:

@@ -58,6 +58,12 @@ def test_one_plain_pair_is_critical_and_holds_up_the_enforcement(words, third):
     assert words in f"{problem.title} {problem.advice}"
 
 
+def test_the_node_that_is_in_all_plain_pairs_is_named_alone():
+    swarm = make_swarm(encryption_switch=replace(STUCK, plain_peers=("n1", "n2")))
+    (problem,) = find_plain_traffic(swarm.tables)
+    assert "with host-n3 is" in problem.title
+
+
 def test_an_outage_does_not_enforce_a_tunnel_that_is_known_to_fail():
     swarm = make_swarm(encryption_switch=STUCK)
     swarm.down("n3")
@@ -86,6 +92,7 @@ def test_each_widening_needs_its_own_proof():
     assert settle(swarm) is PUBLIC
     set_label(swarm, "yes")
     assert settle(swarm) is PUBLIC
+    assert list(find_plain_traffic(swarm.tables)), "before any node has reported"
     set_label(swarm, "no")
     assert settle(swarm) is NONE
     assert swarm.tables.cluster.enforced_encryption is NONE

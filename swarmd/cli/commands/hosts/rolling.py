@@ -16,13 +16,14 @@ from swarmd.cli.command import Session, command, repeated, switch
 from swarmd.cli.commands.hosts import remote, tunnels, turns
 from swarmd.cli.commands.hosts.facts import Facts, package_for
 from swarmd.cli.commands.hosts.tunnel_ends import End, Pair
+from swarmd.cli.commands.swarm.encryption import describe_plain_traffic
 from swarmd.cli.commands.volume.drain import cancel_moves, follow_moves
 from swarmd.cli.commands.volume.operations import carry_out
 from swarmd.client import remembered, ssh
 from swarmd.client.http import Client, Json, filters, path
 from swarmd.client.nodes import fetch_node, refer_to_node
 from swarmd.client.operations import OPERATIONS
-from swarmd.client.polling import Deadline, retry
+from swarmd.client.polling import retry
 from swarmd.errors import InvalidArgumentError, PreconditionError, SwarmError, UnavailableError
 from swarmd.lib.printable import quote_word
 from swarmd.model.features import LEVEL_0_7
@@ -31,8 +32,6 @@ from swarmd.model.storage.volumes import SHARED_HOME
 
 _BOOT_ID_FILE = Path("/proc/sys/kernel/random/boot_id")
 _REQUEST_TIMEOUT_S = 60.0
-#: After the last upgrade, the nodes need a moment to try their tunnels and to report a failure.
-_SWITCH_REPORT_S = 15.0
 
 
 def _add_rolling_flags(function: Callable[..., Any]) -> Callable[..., Any]:
@@ -102,7 +101,7 @@ def upgrade(session: Session, args: list[str], /, **flags: Any) -> None:
             fleet.wait_for_services()
         remote.say(f"{host.name}: runs swarmd {package.version}")
     if pairs and not flags["dry_run"]:
-        fleet.wait_for_encryption(_SWITCH_REPORT_S if pending_upgrades else 0)
+        fleet.wait_for_encryption()
 
 
 @command("reboot", "[NODE...]", count=(0, None))
@@ -268,8 +267,8 @@ class _Fleet:
         """Return why these pairs cannot encrypt."""
         return tunnels.check(pairs, self._client.list("/services"), WAY_OUT) if pairs else []
 
-    def wait_for_encryption(self, quiet_s: float) -> None:
-        """Wait until `status` has reported no plain traffic for `quiet_s` seconds.
+    def wait_for_encryption(self) -> None:
+        """Wait until `status` reports no plain traffic.
 
         If older nodes are left, only say so.  Raises PreconditionError after `--timeout`.
         """
@@ -279,19 +278,9 @@ class _Fleet:
                 f"{', '.join(older_names)} too."
             )
             return
-        quiet_period = Deadline(quiet_s)
-
-        def trouble() -> str:
-            nonlocal quiet_period
-            for problem in self._client.list("/swarmd/problems"):
-                if problem["Key"] == "encryption":
-                    quiet_period = Deadline(quiet_s)
-                    return f"{problem['Title']}: {problem['Cause']}"
-            return "" if quiet_period.has_passed else "the nodes still try their tunnels"
-
         remote.say("Waiting until the nodes encrypt the traffic between them.")
         try:
-            remote.wait(trouble, self._flags["timeout"] + quiet_s)
+            remote.wait(lambda: describe_plain_traffic(self._client), self._flags["timeout"])
         except UnavailableError as error:
             raise PreconditionError(f"The nodes are upgraded. But {error}") from error
 

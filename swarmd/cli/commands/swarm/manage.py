@@ -8,6 +8,7 @@ import click
 
 from swarmd.cli.command import Parsed, Session, command, given_names, repeated, switch
 from swarmd.cli.commands.doctor import say_worst
+from swarmd.cli.commands.swarm.encryption import await_encryption
 from swarmd.cli.commands.swarm.flags import availability, listen_address, merged_spec, swarm_flags
 from swarmd.cli.commands.swarm.lock import show_unlock_key
 from swarmd.cli.flags.parse import unsigned
@@ -20,7 +21,7 @@ from swarmd.lib.printable import one_line
 from swarmd.model.features import DNS_CHALLENGE_LEVEL
 from swarmd.model.node_steps import advise_readdressing
 from swarmd.model.routing.routes import ACME_DNS, TRUSTED_PROXIES, networks
-from swarmd.model.settings import BACKUP_SECRET, BACKUP_TO
+from swarmd.model.settings import BACKUP_SECRET, BACKUP_TO, ENCRYPT_DATA
 
 #: How long to wait until the API listens.  A manager checks those settings once a second.
 _API_BIND_WAIT_S = 1.3
@@ -225,6 +226,8 @@ def update(ctx: click.Context, session: Session, args: list[str], /, **flags: An
         repository = {"Location": labels[BACKUP_TO], "SecretName": labels.get(BACKUP_SECRET, "")}
         client.post("/swarmd/backups/repository", repository)
     client.post("/swarm/update", spec, {"version": str(swarm["Version"]["Index"])})
+    if "encrypt_data" in given_names(ctx) and labels.get(ENCRYPT_DATA) == "yes":
+        await_encryption(client)
     click.echo("Swarm updated.")
     _warn_of_trust(client, flags["trusted_proxies"])
     if flags["api_listen"] and not client.host.startswith("https://"):

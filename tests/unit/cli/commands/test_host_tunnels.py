@@ -184,7 +184,6 @@ def installed(monkeypatch) -> list[str]:
     monkeypatch.setattr(remote, "install_optional", lambda _: None)
     monkeypatch.setattr(remote, "install", lambda name, _: names.append(name))
     monkeypatch.setattr(rolling._Fleet, "wait_for_node", lambda *_: None)
-    monkeypatch.setattr(rolling, "_SWITCH_REPORT_S", 0)
     return names
 
 

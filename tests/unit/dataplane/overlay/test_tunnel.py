@@ -323,7 +323,9 @@ def test_a_host_that_joins_again_gets_its_data_path_with_its_first_packet():
     rivals = [Peer(end, tunnel_address(end.public_key), is_partner=True) for end in ends]
     peers = Peers()
     peers.changes([dump("b", owns=True)], rivals, 1)
+    assert peers.has_waiting_peer
     changes = peers.changes([dump("b", owns=True), dump("c")], rivals, 2)
+    assert not peers.has_waiting_peer
     assert f"{tunnel_address('c')}/128,192.0.2.2/32" in changes
 
 

@@ -138,11 +138,21 @@ def test_a_swarm_is_left_and_updated(cli: Cli) -> None:
 
 def test_settings_that_docker_has_not_are_labels_of_the_swarm(cli: Cli) -> None:
     swarm = {"Version": {"Index": 5}, "Spec": {"Name": "default", "Labels": {"a": "b"}}}
-    cli.answers({"GET /swarm": swarm, "POST /swarm/update": {}})
+    cli.answers({"GET /swarm": swarm, "POST /swarm/update": {}, "GET /swarmd/problems": []})
     cli("swarm", "update", "--managers", "3", "--manager-grace", "90s", "--encrypt-data")
     labels = {"a": "b", "swarmd.managers": "3", "swarmd.manager-grace": "1m30s"}
     labels["swarmd.encrypt-data"] = "yes"
     assert cli.canned.bodies("POST /swarm/update") == [{"Name": "default", "Labels": labels}]
+
+
+def test_encrypt_data_fails_while_traffic_stays_plain(cli, monkeypatch):
+    monkeypatch.setattr("swarmd.cli.commands.swarm.encryption._SWITCH_S", 0)
+    swarm = {"Version": {"Index": 5}, "Spec": {"Name": "default", "Labels": {}}}
+    plain = {"Key": "encryption", "Title": "traffic is not encrypted", "Cause": "open 51820/udp"}
+    cli.answers({"GET /swarm": swarm, "POST /swarm/update": {}, "GET /swarmd/problems": [plain]})
+    ran = cli("swarm", "update", "--encrypt-data")
+    assert (ran.code, "51820/udp" in ran.err) == (1, True)
+    assert cli("swarm", "update", "--encrypt-data=false").code == 0
 
 
 def test_the_ca_is_shown_and_rotated(cli: Cli) -> None:
