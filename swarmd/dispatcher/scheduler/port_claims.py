@@ -109,8 +109,18 @@ def _may_be_home(view: View, spec: ServiceSpec, node: Node) -> bool:
 def _list_versions_in_reserve(view: View) -> Iterator[tuple[Service, ServiceSpec]]:
     """Yield the earlier versions whose tasks may restart or return until an update has completed."""
     for service in view.services().values():
-        status = service.update_status
-        if status and (status.state.is_under_way or status.state.is_paused):
+        if _is_updating(view, service):
             for stored in (previous(view, service), way_back(view, service)):
                 if stored:
                     yield service, stored.spec
+
+
+def _is_updating(view: View, service: Service) -> bool:
+    if status := service.update_status:
+        return status.state.is_under_way or status.state.is_paused
+    # A write clears the status, and the leader begins the update only in its next round.
+    former = previous(view, service)
+    if former is None or former.spec.ports == view.spec(service).ports:
+        return False
+    tasks = view.tasks_of(service.id).values()
+    return any(task.is_wanted and task.spec_version == former.version for task in tasks)
