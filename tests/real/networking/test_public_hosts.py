@@ -111,6 +111,11 @@ class Site:
             self.run(number, f"ping -c 1 -W 5 -s {size} tasks.web{other}")
 
 
+def count_fragments(swarm, number):
+    """Those that a host has made, which a tap does not see inside the tunnel."""
+    return int(swarm.lab.run(swarm.host(number), ["nstat", "-asz", "IpFragCreates"]).split()[-2])
+
+
 def read_status(swarm):
     command = [sys.executable, "-m", "swarmd", "-H", swarm.daemons[1].url, "status"]
     return subprocess.run(command, capture_output=True, text=True, check=False).stdout
@@ -121,7 +126,9 @@ def test_nothing_between_them_is_readable_or_can_be_forged(swarm):
         swarm.form(managers=2)
         site = Site(swarm)
         site.await_all_ways()
+        assert [count_fragments(swarm, number) for number in swarm.numbers] == [0, 0, 0]
         site.check_long_packets(1, 2)
+        assert count_fragments(swarm, 1)
         assert "encrypt" not in read_status(swarm)
         with pytest.raises(DockerError, match="51820/udp cannot be published"):
             swarm.docker(1, "service", "update", "-d", "--publish-add=51820:1/udp", "web1")
