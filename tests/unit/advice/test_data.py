@@ -78,10 +78,10 @@ def test_a_lost_manager_is_removed_for_its_subnet(site: Site) -> None:
     first, _, third = site.form(managers=2)
     (join,) = find_commands(site.user.ok(first, "swarmd swarm join-token manager"))
     site.user.ok(third, "swarmd swarm leave")
-    site.user.ok(third, f"{join} --data-path-addr 192.0.2.3")
+    site.user.ok(third, f"{join} --data-path-addr 192.168.7.3")
     site.check(first, managers=3)
     site.lose(third)
-    create = "swarmd network create -d overlay --subnet 192.0.2.0/24 net"
+    create = "swarmd network create -d overlay --subnet 192.168.7.0/24 net"
     site.user.follow(first, site.user.refused(first, create))
     site.user.ok(first, create)
     site.check(first, managers=2)
@@ -92,12 +92,12 @@ def test_a_lost_node_with_data_is_restored_before_it_is_removed_for_its_subnet(s
     (join,) = find_commands(site.user.ok(first, "swarmd swarm join-token worker"))
     site.user.ok(third, "swarmd swarm leave")
     site.user.wait(3)
-    site.user.ok(third, f"{join} --data-path-addr 192.0.2.3")
+    site.user.ok(third, f"{join} --data-path-addr 192.168.7.3")
     site.user.wait(3)
     site.user.ok(first, f"swarmd volume move db {third.node_id}")
     site.back_up_volume()
     site.lose(third)
-    create = "swarmd network create -d overlay --subnet 192.0.2.0/24 net"
+    create = "swarmd network create -d overlay --subnet 192.168.7.0/24 net"
     refusal = site.user.refused(first, create)
     assert find_commands(refusal)[0] == "swarmd volume restore --lost"
     assert re.search(r"its backup of \d+s ago", refusal)
