@@ -182,7 +182,7 @@ def test_a_witness_joins_drained_and_makes_three_managers_of_two_hosts(site: Sit
     add._announce_witnesses(nodes, [host], 1, None)
     site.user.run(third, "swarmd node ls")
     swarm = SimpleNamespace(get=lambda _: described, list=lambda _: nodes)
-    add._form_or_join("h3", third.host.address, swarm, is_witness=True)
+    add._form_or_join("h3", third.host.address, swarm, {}, is_witness=True)
     assert {node["Spec"]["Availability"] for node in list_nodes()} == {"active", "drain"}
     add._settle(client, {third.node_id: "h3"}, None, is_witness=True)
     assert [node["Spec"]["Role"] for node in list_nodes()] == ["manager"] * 3
