@@ -285,9 +285,10 @@ class Scope:
         for volume in swarm.volumes()["Volumes"]:
             name = volume["Name"]
             is_labelled = volume.get("Stack") == self.stack and ("volume", name) not in external
-            users = {user.partition(".")[0] for user in volume["UsedBy"]}
             is_kept_anonymous = volume.get("IsAnonymous") and volume.get("IsKept")
-            is_of_leaving = is_kept_anonymous and users and users <= specs.keys()
+            tasks = volume["UsedBy"] if is_kept_anonymous else ()
+            users = {task.partition(".")[0] for task in tasks}
+            is_of_leaving = users and users <= specs.keys()
             if (is_own(name) or is_of_leaving) and not _is_mounted(name, self.staying.values()):
                 project_volumes.append(volume)
             elif is_own(name) or is_of_stack(name) or is_labelled:
