@@ -95,21 +95,21 @@ def test_a_drain_says_that_it_takes_the_data_along(swarm: Simulated, page: Page)
     follow(page, "host-n1")
     press(page, "Drain")
     dialog = page.get_by_role("dialog")
-    expect(dialog).to_contain_text("This node has the data of db.1. The drain copies it")
-    expect(dialog).to_contain_text("db.1 stops on host-n1")
+    expect(dialog).to_contain_text("This node has the data of db.1, db.2. The drain copies it")
+    expect(dialog).to_contain_text("db.1 moves from host-n1")
     expect(dialog).not_to_contain_text(re.compile("will be down|stay on the old node"))
     page.keyboard.press("Escape")
     expect(dialog).to_have_count(0)
     press(page, "Move")
     press(page, "Show plan")
-    expect(dialog.last).to_contain_text(re.compile("from host-n1 to host-n2.*db.1 will stop while"))
+    expect(dialog.last).to_contain_text(re.compile("from host-n1 to host-n2.*db.2 will stop while"))
     dialog.last.get_by_role("button", name="Move", exact=True).click()
     expect(dialog).to_have_count(0)
     sees(page, "move queued")
-    assert list_open_operations(swarm) == ["db.1/move"]
+    assert list_open_operations(swarm) == ["db.2/move"]
     assert swarm.cluster.view().node("n1").spec.availability == "active"
     press(page, "Stop the move")
-    confirm(page, "db.1 goes on with the data that it had.", "Stop it")
+    confirm(page, "db.2 goes on with the data that it had.", "Stop it")
     assert list_open_operations(swarm) == []
 
 

@@ -37,7 +37,7 @@ def test_a_service_with_priority_preempts_within_the_budget(swarm: RealSwarm) ->
     swarm.settled("batch", 3)
 
 
-def test_an_external_volume_is_missed_only_on_a_node_that_does_not_share_it(swarm, tmp_path):
+def test_an_external_volume_is_not_made_up_on_a_node_that_does_not_share_it(swarm, tmp_path):
     """A folder that the hosts have in common stands in for NFS.  The last host lacks the volume."""
     shared = ("--opt=type=none", "--opt=o=bind", f"--opt=device={tmp_path}")
     for number in (2, 3):
@@ -63,6 +63,7 @@ def test_an_external_volume_is_missed_only_on_a_node_that_does_not_share_it(swar
     move_to(2)
     assert list_left(2) == []
     move_to(1)
-    (title,) = swarm.awaited("the empty volume is reported", lambda: list_left(1) or None)
-    assert title == f"web.1 runs without the data that it left on {swarm.host(2)}"
-    swarmd(swarm, "volume", "accept-loss", "web.1")
+    swarm.settled("web", 0)
+    assert "uploads" not in swarm.engine_docker(1, "volume", "ls", "-q")
+    move_to(3)
+    assert list_left(3) == []
