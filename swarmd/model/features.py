@@ -22,6 +22,15 @@ RELEASES = {
     12: "0.7",
 }
 
+#: The level of 0.6.0, the oldest release that this one can share a swarm with.
+OLDEST_LEVEL = 11
+#: How hosts with a version before that get to this one.  Every refusal of such a host ends with it.
+WAY_UP = (
+    "Either upgrade the swarm to 0.6.0 first, or upgrade all hosts at once while their containers"
+    " run on: stop swarmd on every host, install the new package on each, and start them again."
+    ' See "From before 0.6.0" in the manual (reference/upgrading.md)'
+)
+
 #: The level of a node that reports none.
 FIRST_LEVEL = 1
 #: Adds secrets and configs.
