@@ -57,7 +57,7 @@ from swarmd.model.storage.operation import INCOMING_INFIX, OPERATION_LABEL, desc
 from swarmd.model.storage.stamps import WAITING_FOR_DATA, ExpectedCopy
 from swarmd.model.storage.volumes import clean_paths
 from swarmd.model.storage.writers import describe_wait
-from swarmd.model.storage.written import find_mount
+from swarmd.model.storage.written import describe_moved_volume, find_empty_path, has_place
 from swarmd.model.task import Task
 from swarmd.ports import Engine, Seconds
 from swarmd.wire.container import ContainerHost, ContainerRequest, container_request
@@ -425,9 +425,9 @@ class Executor:
         )
 
     async def _select_image_volumes(self, action: Create, reference: str) -> Task:
-        """Return the task with the inherited volumes for which its image or its spec has a place.
+        """Return the task with the inherited volumes for which it has a place.
 
-        Another node has reported them, and must not be able to put files anywhere else.
+        Raises PreconditionError if the image keeps its data at another path than before.
         """
         task = action.task
         if not task.image_volumes:
@@ -436,11 +436,14 @@ class Executor:
         if image is None:
             raise EngineError(404, f"No such image: {reference}")
         declared = clean_paths(image.volumes)
-        kept = (
-            mount
-            for mount in task.image_volumes
-            if mount.target in declared or find_mount(action.spec, mount.target)
-        )
+        kept = []
+        for mount in task.image_volumes:
+            if has_place(action.spec, declared, mount):
+                kept.append(mount)
+                continue
+            path = find_empty_path(action.spec, declared, task.image_volumes)
+            if path and await self._engine.inspect_volume(mount.volume):
+                raise PreconditionError(describe_moved_volume(mount.volume, mount.target, path))
         return msgspec.structs.replace(task, image_volumes=tuple(kept))
 
     async def _resolve_image(self, action: Create) -> str:

@@ -147,6 +147,11 @@ def label_adopted(specs: StackSpecs, adopted: Paths) -> StackSpecs:
     return replace(specs, services=services)
 
 
+def list_mounted_paths(spec: api.ServiceSpec) -> set[str]:
+    """Return the paths at which the spec has a mount of any kind."""
+    return set(map(_get_path, _get_mounts(spec)))
+
+
 def _get_mounts(spec: api.ServiceSpec) -> list[api.Mount]:
     return list(spec["TaskTemplate"]["ContainerSpec"].get("Mounts", ()))
 
@@ -164,9 +169,9 @@ def _find_unnamed(name: str, services: Mapping[str, api.ServiceSpec], declared: 
     container = spec["TaskTemplate"]["ContainerSpec"]
     files = container.get("Configs", []) + container.get("Secrets", [])
     covered = {file.get("File", {}).get("Name") for file in files}
-    covered.update(map(_get_path, _get_mounts(spec)))
+    covered.update(list_mounted_paths(spec))
     for lender in _list_volumes_from_sources(name, services):
-        covered.update(declared.get(lender, ()), map(_get_path, _get_mounts(services[lender])))
+        covered.update(declared.get(lender, ()), list_mounted_paths(services[lender]))
     anonymous = (volume for volume in volumes(spec) if volume.is_writable and not volume.name)
     anonymous_paths = {posixpath.normpath(volume.target) for volume in anonymous}
     return anonymous_paths | (set(declared.get(name, ())) - covered)

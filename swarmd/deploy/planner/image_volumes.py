@@ -23,6 +23,7 @@ from swarmd.compose.project.image_volumes import (
     Paths,
     add_mounts,
     find_kept,
+    list_mounted_paths,
     make_source,
     plan_names,
 )
@@ -47,6 +48,7 @@ from swarmd.model.storage.volumes import (
     expand_slot,
     home_slot,
 )
+from swarmd.model.storage.written import describe_moved_volume
 
 
 def look_up_volumes(
@@ -160,6 +162,7 @@ class VolumePlanner:
                 path for path in wanted_paths if can_adopt or path in self._find_kept_mounts(name)
             ]:
                 kept[name] = kept_paths
+        self._check_moved_volumes(whole, kept)
         whole = add_mounts(whole, kept)
         possible_adoptions = adoption.plan_adoptions(whole, self._swarm, self._selected_services)
         self._adoptions = [
@@ -177,6 +180,21 @@ class VolumePlanner:
         self._services = self._specs.services
         self._check_silent_nodes()
         self._plan_homes()
+
+    def _check_moved_volumes(self, specs: compose.StackSpecs, kept: Paths) -> None:
+        """Raise PreconditionError if a new image would leave a volume, and get an empty one instead."""
+        for name in sorted(self._selected_services & kept.keys()):
+            spec = specs.services[name]
+            deployed = self._find_kept_mounts(name)
+            mounted = list_mounted_paths(spec)
+            left_paths = deployed.keys() - mounted - set(kept[name])
+            for path in sorted(set(kept[name]) - mounted - deployed.keys()):
+                source = expand_slot(make_source(self._stack, spec, path), 1)
+                if left_paths and not self._swarm.copies(source):
+                    former_path = min(left_paths)
+                    volume = expand_slot(deployed[former_path], 1)
+                    cause = describe_moved_volume(volume, former_path, path)
+                    raise PreconditionError(f"{self._format_names([name])} cannot start: {cause}")
 
     def _list_bindable(self, specs: compose.StackSpecs) -> set[str]:
         """Return the services whose anonymous volumes the leader is able to keep.

@@ -6,15 +6,16 @@ read.  So the task's node watches them, and reports those in which a file has ch
 
 import posixpath
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 
 from msgspec.structs import replace
 
 from swarmd.model.containers.container_options import options_of
 from swarmd.model.deployment.project import is_compose
 from swarmd.model.settings import CANARY, STICKY, is_one_off
-from swarmd.model.spec import ModeKind, Mount, ServiceSpec, UpdateOrder
+from swarmd.model.spec import ContainerSpec, ModeKind, Mount, ServiceSpec, UpdateOrder
 from swarmd.model.storage.databases import is_cache
+from swarmd.model.storage.undeclared import UNDECLARED_DATA, has_undeclared_data
 from swarmd.model.storage.volumes import clean_paths
 from swarmd.model.storage.writers import is_within
 from swarmd.model.task import WrittenMount
@@ -80,6 +81,37 @@ def with_image_volumes(spec: ServiceSpec, kept: Sequence[WrittenMount]) -> Servi
         mounts.append(replace(anonymous, source=name))
     container = replace(container, mounts=tuple(mounts))
     return replace(spec, task_template=replace(spec.task_template, container_spec=container))
+
+
+def has_place(spec: ServiceSpec, declared: Collection[str], mount: WrittenMount) -> bool:
+    """Whether the spec, or an image with these `VOLUME` paths, expects a volume at the mount's path.
+
+    Another node has reported the mount, and must not be able to put files anywhere else.
+    """
+    if mount.target in declared or find_mount(spec, mount.target):
+        return True
+    container = spec.task_template.container_spec or ContainerSpec()
+    return mount.target == UNDECLARED_DATA and has_undeclared_data(
+        container.image, container.command, container.args
+    )
+
+
+def find_empty_path(
+    spec: ServiceSpec, declared: Collection[str], inherited: Iterable[WrittenMount]
+) -> str:
+    """Return a `VOLUME` for data at which a task gets a new volume that nobody has asked for, or ""."""
+    paths = set(declared).difference(mount.target for mount in inherited)
+    unasked = (path for path in paths if not find_mount(spec, path))
+    return min((path for path in unasked if keeps_anonymous_volume(spec, path)), default="")
+
+
+def describe_moved_volume(volume: str, former_path: str, path: str) -> str:
+    """Return why a service does not start with an image that has moved its `VOLUME`."""
+    return (
+        f"its data is in volume {volume} at {former_path}, but its image now has a VOLUME at {path} "
+        f"instead, which would be empty. Go back to the former image, or mount that volume at {path} "
+        "if the image can read it there. To start empty, mount a new volume at that path"
+    )
 
 
 def select_valid(reported: Iterable[WrittenMount]) -> tuple[WrittenMount, ...]:

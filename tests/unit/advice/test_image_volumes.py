@@ -145,8 +145,11 @@ def test_scaling_a_command_and_another_image_leave_the_data_alone(site: Site) ->
     run(site, "swarmd run -d --name once db migrate")
     assert read_rows(site, "db", "once") == rows | {"db.2": [], "db.3": [], "once.1": []}
     write(db={"image": "app:2"})
+    assert "its data is in volume blog_at.db.v at /v" in run(site, UP, 1)
+    assert read_rows(site, "db") == rows | {"db.2": [], "db.3": []}
+    write(db={"image": "app:2", "volumes": ["/w"]})
     shown = run(site, UP)
-    assert "WARNING: db no longer mounts blog_at.db.v at /v" in shown
+    assert "WARNING: no service mounts volume blog_at.db.v" in shown
     assert "db starts empty at /w" in shown
     write(db={})
     run(site, UP)
@@ -184,6 +187,45 @@ def test_the_anonymous_volumes_of_deployed_tasks_are_adopted(site: Site) -> None
     write(**services, edge=edge | {"command": "new"})
     assert run(site, UP).count("-before-TIME") == 4
     assert read_rows(site, *services) == rows
+
+
+@pytest.mark.parametrize("keeps_data", [True, False], ids=["mounted", "empty"])
+def test_an_image_that_moves_its_volume_starts_only_once_a_volume_is_chosen(
+    site: Site, *, keeps_data: bool
+) -> None:
+    write(db={})
+    run(site, DEPLOY)
+    rows = write_rows(site, "db")
+    ((*_, volume),) = locate(site, "db")
+    site.user.wait(20)
+    run(site, "swarmd service update --image app:2 blog_db", 1)
+    assert f"its data is in volume {volume} at /v" in run(site, "swarmd status", 1)
+    assert not locate(site, "db")
+    source = volume if keeps_data else "new"
+    run(site, f"swarmd service update --mount-add source={source},target=/w blog_db")
+    assert read_rows(site, "db") == (rows if keeps_data else {"db.1": []})
+    run(site, DEPLOY)
+    assert read_rows(site, "db") == rows
+
+
+def test_a_rollback_may_leave_an_anonymous_volume_that_a_new_image_has_brought(site: Site) -> None:
+    for image in ("plain:1", "app:1"):
+        write(db={"image": image})
+        run(site, DEPLOY)
+    write_rows(site, "db")
+    site.user.wait(20)
+    run(site, "swarmd service rollback blog_db")
+
+
+def test_redis_keeps_its_journal_with_an_image_that_declares_no_volume(site: Site) -> None:
+    site.swarm.first.engine.registry.volumes |= {"redis:7": ("/data",)}
+    site.swarm.second.engine.registry.volumes |= {"redis:7": ("/data",)}
+    write(db={"image": "redis:7", "command": "--appendonly yes"})
+    run(site, DEPLOY)
+    rows = write_rows(site, "db")
+    site.user.wait(20)
+    run(site, "swarmd service update --image redis:8 blog_db")
+    assert read_rows(site, "db") == rows == {"db.1": ["row db.1"]}
 
 
 @pytest.mark.parametrize("first", ["swarmd up", DEPLOY])
