@@ -31,7 +31,7 @@ def describe_port_holder(view: View, task: Task) -> str:
         return ""
     if "udp" in protocols and port == find_tunnel_port(node) and has_tunnel(view, node):
         return (
-            "The node's encrypted networks have that port: publish another one, or start "
+            "The node's tunnel for encrypted traffic has that port: publish another one, or start "
             "`swarmd daemon` there with another --encrypted-port"
         )
     if "tcp" in protocols and port in (HTTP_PORT, HTTPS_PORT) and _has_older_proxy(view, node):

@@ -4,7 +4,7 @@ A running swarm switches each pair once its tunnel is proven.  When no pair is l
 *enforces* the encryption: from then on such pairs neither send nor accept plain traffic.
 """
 
-from collections.abc import Iterable
+from collections import defaultdict
 
 from msgspec.structs import replace
 
@@ -43,18 +43,20 @@ def list_paired(view: View, encryption: Encryption) -> list[Node]:
     if encryption is Encryption.PUBLIC and not any(view.nodes_marked(PUBLIC)):
         return []
     living = list_living(view)
-    ipv4 = [node for node in living if ":" not in node.data_path]
-    ipv6 = [node for node in living if ":" in node.data_path]
+    # Addresses of one kind pair alike, so two of each stand for all: one may be the node's own.
+    kinds = defaultdict(list)
+    for node in living:
+        kinds[":" in node.data_path, is_private(node.data_path)].append(node)
+    samples = [node for nodes in kinds.values() for node in nodes[:2]]
     return [
         node
-        for family in (ipv4, ipv6)
-        if len(family) > 1 and (encryption is Encryption.ALL or _has_public_address(family))
-        for node in family
+        for node in living
+        if any(
+            encryption.covers(node.data_path, other.data_path)
+            for other in samples
+            if other is not node
+        )
     ]
-
-
-def _has_public_address(nodes: Iterable[Node]) -> bool:
-    return not all(is_private(node.data_path) for node in nodes)
 
 
 def enforce_encryption(view: View) -> list[Change]:

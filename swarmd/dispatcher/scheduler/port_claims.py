@@ -18,6 +18,7 @@ from swarmd.model.node import Node
 from swarmd.model.service import Service
 from swarmd.model.settings import is_sticky
 from swarmd.model.spec import Placement, ServiceSpec
+from swarmd.store.encryption import get_encryption, list_paired
 from swarmd.store.homes import homes_of
 from swarmd.store.view import PortKey, View
 from swarmd.store.volume_records import make_home_label
@@ -74,14 +75,16 @@ def may_run_on(view: View, spec: ServiceSpec, node: Node) -> bool:
 
 
 def find_tunnel_port(node: Node) -> int:
-    """Return the UDP port that the node opens with its first encrypted network."""
+    """Return the UDP port that the node opens for its encrypted traffic."""
     return (node.description and node.description.tunnel_port) or TUNNEL_PORT
 
 
 def has_tunnel(view: View, node: Node) -> bool:
-    """Return whether the node takes part in an encrypted network, and so has opened that port."""
+    """Return whether the node encrypts for a network or a partner, and so has opened that port."""
     networks = (view.network(address.network_id) for address in node.addresses)
-    return any(network and network.spec.is_encrypted for network in networks)
+    if any(network and network.spec.is_encrypted for network in networks):
+        return True
+    return node in list_paired(view, get_encryption(view.cluster))
 
 
 def _has_platform(spec: ServiceSpec, node: Node) -> bool:

@@ -1,18 +1,29 @@
 """When the leader enforces encryption, what `status` says until then, and who may join."""
 
+from itertools import permutations
+
 import pytest
+from hypothesis import given
+from hypothesis import strategies as st
 from msgspec.structs import replace
 
 from swarmd.ca.tokens import join_token
 from swarmd.dispatcher.feed.build import plane_node
+from swarmd.dispatcher.scheduler.port_claims import has_tunnel
 from swarmd.errors import ErrorCode, InvalidArgumentError, PreconditionError
 from swarmd.health.encryption import find_plain_traffic
 from swarmd.manager import join_tunnels
 from swarmd.model.networking.encryption import Encryption
-from swarmd.model.node import EncryptionSwitch
+from swarmd.model.node import EncryptionSwitch, NodeState
 from swarmd.model.receiver import Severity
 from swarmd.model.settings import ENCRYPT_DATA
-from swarmd.store.encryption import enforce_encryption, get_enforced
+from swarmd.store.encryption import (
+    enforce_encryption,
+    get_encryption,
+    get_enforced,
+    list_living,
+    list_paired,
+)
 from swarmd.store.entry import PutCluster
 from tests.unit.dispatcher.cluster import Cluster
 
@@ -96,6 +107,54 @@ def test_each_widening_needs_its_own_proof():
     set_label(swarm, "no")
     assert settle(swarm) is NONE
     assert swarm.tables.cluster.enforced_encryption is NONE
+
+
+def test_a_node_with_a_partner_has_the_tunnels_port():
+    for address, is_open in (("198.51.100.7", True), ("10.0.0.3", False)):
+        view = make_swarm(address).tables
+        assert has_tunnel(view, view.node("n1")) is is_open
+
+
+NODES = st.sampled_from(["n1", "n2", "n3"])
+ADDRESSES = ["10.0.0.9", "100.64.0.9", "198.51.100.9", "fd00::9", "2001:db8::9"]
+EVENTS = st.one_of(
+    st.tuples(st.just("label"), st.sampled_from(["yes", "no", ""])),
+    st.tuples(st.just("address"), NODES, st.sampled_from(ADDRESSES)),
+    st.tuples(st.just("state"), NODES, st.sampled_from([NodeState.READY, NodeState.DOWN])),
+    st.tuples(st.just("report"), NODES, st.sampled_from(Encryption), st.sets(NODES)),
+)
+
+
+def let_happen(swarm, event):
+    match event:
+        case "label", value:
+            set_label(swarm, value)
+        case "address", name, address:
+            swarm.change_node(name, addr=address)
+        case "state", name, state:
+            swarm.change_node(name, state=state)
+        case "report", name, encryption, peers:
+            report = EncryptionSwitch(encryption=encryption, plain_peers=tuple(peers - {name}))
+            description = replace(swarm.tables.node(name).description, encryption_switch=report)
+            swarm.change_node(name, description=description)
+
+
+@given(st.lists(EVENTS, max_size=12))
+def test_pairs_are_enforced_only_with_their_proof_and_are_reported_until_then(events):
+    swarm = make_swarm()
+    for event in events:
+        let_happen(swarm, event)
+        view = swarm.tables
+        wanted = get_encryption(view.cluster)
+        pairs = permutations(list_living(view), 2)
+        paired = {a.id for a, b in pairs if wanted.covers(a.data_path, b.data_path)}
+        assert {node.id for node in list_paired(view, wanted)} == paired
+        before = get_enforced(view.cluster)
+        if settle(swarm) > before:
+            reports = {view.node(name).description.encryption_switch for name in paired}
+            assert reports <= {EncryptionSwitch(encryption=wanted)}
+        is_open = bool(paired) and get_enforced(swarm.tables.cluster) is not wanted
+        assert bool(list(find_plain_traffic(swarm.tables))) is is_open
 
 
 def check_host(swarm, address, *, has_token=True):

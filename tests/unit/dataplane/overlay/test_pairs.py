@@ -1,9 +1,13 @@
 """Which pairs of nodes encrypt, and the routes that lead their frames through the tunnel."""
 
+import asyncio
+
 import pytest
 from msgspec.structs import replace
 
+from swarmd.dataplane.overlay import pair_switch
 from swarmd.dataplane.overlay.entries import moved
+from swarmd.dataplane.overlay.pair_switch import PairSwitch
 from swarmd.dataplane.overlay.pairs import Pairs, find_pairs, plan_routes, plan_rules
 from swarmd.model.networking.dataplane import DataPlane, PlaneNode
 from swarmd.model.networking.devices import PEER_TABLE, TUNNEL_TABLE
@@ -111,3 +115,42 @@ def test_the_rules_move_before_those_of_a_vpn():
     lines = plan_rules(pairs, 4789, [RoutingRule(516, 0, 0, MAIN_TABLE), *rules])
     steps = [" ".join(line.split()[1:4:2]) for line in lines]
     assert steps == ["add 514", "add 515", "del 518", "del 519"]
+
+
+async def switch_once(plane, proven=(), *, answers, is_dead=False):
+    """Return the data paths that one round has proven, and what the node then tells the leader."""
+    newly_proven = []
+    has_ended = asyncio.Event()
+
+    async def probe(address):
+        assert address == "10.9.0.3", "only the partner is probed, at its address in the overlay"
+        return answers
+
+    def on_proven(paths):
+        newly_proven.extend(paths)
+        has_ended.set()
+
+    switch = PairSwitch(probe, on_proven, has_ended.set)
+    switch.live("far", is_alive=not is_dead)
+    switch.follow(plane, find_pairs(plane, proven), has_tunnel=True)
+    async with asyncio.TaskGroup() as group:
+        running = group.create_task(switch.run())
+        await has_ended.wait()
+        running.cancel()
+    return newly_proven, switch.report and switch.report.plain_peers
+
+
+SWITCHES = {
+    "an answer proves the tunnel": ({}, {"answers": True}, ([FAR], None)),
+    "silence is reported": ({}, {"answers": False}, ([], ("far",))),
+    "so is a partner without WireGuard": ({"tunnel_key": ""}, {"answers": True}, ([], ("far",))),
+    "a dead partner holds nothing up": ({}, {"answers": False, "is_dead": True}, ([], ())),
+    "a proven one is done": ({}, {"answers": False, "proven": [FAR]}, ([], ())),
+}
+
+
+@pytest.mark.parametrize(("far", "round_", "outcome"), SWITCHES.values(), ids=SWITCHES)
+async def test_a_pair_switches_only_after_an_answered_probe(far, round_, outcome, monkeypatch):
+    addresses = {"near": "10.9.0.2", "far": "10.9.0.3"}
+    monkeypatch.setattr(pair_switch, "addresses_of", lambda _: addresses)
+    assert await switch_once(make_plane(PUBLIC, NONE, **far), **round_) == outcome

@@ -439,7 +439,7 @@ def test_an_encrypted_network_keeps_its_port_and_is_named_as_the_cause() -> None
     (task,) = cluster.tasks("vpn")
     error = "failed to bind host port 0.0.0.0:51820/udp: address already in use"
     cluster.set_status(task, TaskState.FAILED, err=error)
-    assert "encrypted networks have that port" in explain(cluster.tables, vpn).cause
+    assert "encrypted traffic has that port" in explain(cluster.tables, vpn).cause
     cluster.deploy(spec(2, networks=SEALED))
     cluster.settle()
     assert cluster.nodes_of() == ["n1", "n1"]

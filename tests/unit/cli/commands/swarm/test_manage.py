@@ -139,19 +139,26 @@ def test_a_swarm_is_left_and_updated(cli: Cli) -> None:
 def test_settings_that_docker_has_not_are_labels_of_the_swarm(cli: Cli) -> None:
     swarm = {"Version": {"Index": 5}, "Spec": {"Name": "default", "Labels": {"a": "b"}}}
     cli.answers({"GET /swarm": swarm, "POST /swarm/update": {}, "GET /swarmd/problems": []})
+    cli.answers({"GET /swarmd/versions": {"FeatureLevel": 12}})
     cli("swarm", "update", "--managers", "3", "--manager-grace", "90s", "--encrypt-data")
     labels = {"a": "b", "swarmd.managers": "3", "swarmd.manager-grace": "1m30s"}
     labels["swarmd.encrypt-data"] = "yes"
     assert cli.canned.bodies("POST /swarm/update") == [{"Name": "default", "Labels": labels}]
 
 
-def test_encrypt_data_fails_while_traffic_stays_plain(cli, monkeypatch):
+PLAIN = {"Key": "encryption", "Title": "traffic is not encrypted", "Cause": "open 51820/udp"}
+
+
+@pytest.mark.parametrize(
+    ("level", "problems", "remedy"), [(12, [PLAIN], "51820/udp"), (11, [], "node upgrade")]
+)
+def test_encrypt_data_fails_while_traffic_stays_plain(cli, monkeypatch, level, problems, remedy):
     monkeypatch.setattr("swarmd.cli.commands.swarm.encryption._SWITCH_S", 0)
     swarm = {"Version": {"Index": 5}, "Spec": {"Name": "default", "Labels": {}}}
-    plain = {"Key": "encryption", "Title": "traffic is not encrypted", "Cause": "open 51820/udp"}
-    cli.answers({"GET /swarm": swarm, "POST /swarm/update": {}, "GET /swarmd/problems": [plain]})
+    cli.answers({"GET /swarm": swarm, "POST /swarm/update": {}, "GET /swarmd/problems": problems})
+    cli.answers({"GET /swarmd/versions": {"FeatureLevel": level}})
     ran = cli("swarm", "update", "--encrypt-data")
-    assert (ran.code, "51820/udp" in ran.err) == (1, True)
+    assert (ran.code, remedy in ran.err) == (1, True)
     assert cli("swarm", "update", "--encrypt-data=false").code == 0
 
 
