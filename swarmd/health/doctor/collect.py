@@ -15,9 +15,9 @@ from swarmd.dataplane.dns.forward import Forward, forward
 from swarmd.dataplane.dns.packets import ARE_YOU_THERE
 from swarmd.dataplane.dns.upstreams import ENGINE_CONFIG
 from swarmd.dataplane.overlay.apply import look_at_host
-from swarmd.dataplane.overlay.host_ranges import host_subnets
+from swarmd.dataplane.overlay.host_ranges import Host, host_addresses, host_subnets
 from swarmd.dataplane.overlay.pairs import Pairs
-from swarmd.defaults import NODE_PORT, VXLAN_PORT
+from swarmd.defaults import NODE_PORT, TUNNEL_PORT, VXLAN_PORT
 from swarmd.errors import EngineError
 from swarmd.health.doctor.facts import HostFacts, Room, Taken
 from swarmd.health.doctor.firewall import active_zones, has_engine_rules
@@ -27,6 +27,7 @@ from swarmd.health.doctor.nftables import Packet, read_drops
 from swarmd.linux.memory_files import proxy_root_for, vrrp_root_for
 from swarmd.model.cluster import DEFAULT_ADDR_POOL
 from swarmd.model.networking.devices import BRIDGE_PREFIX, CONTAINER_BRIDGE, TUNNEL, VXLAN_PREFIX
+from swarmd.model.networking.encryption import is_private
 from swarmd.ports import Engine, EngineInfo, Kernel, Seconds
 from swarmd.ports.disk import FOLDERS
 
@@ -139,6 +140,7 @@ async def _gather_facts(
         kernel, "timedatectl", "show", "-p", "NTPSynchronized", "--value"
     )
     tunnel_port, silent_tunnels = tunnels(await _read_output(kernel, "wg", "show", TUNNEL, "dump"))
+    lone_host = None if overlay_port or missing_commands else await _look_at_host(kernel)
     ruleset = await _read_output(kernel, "nft", "-j", "list", "ruleset")
     facts = HostFacts(
         engine=info,
@@ -157,7 +159,8 @@ async def _gather_facts(
         taken=() if missing_commands else await _list_used_ports(kernel, overlay_port),
         overlay_port=overlay_port or VXLAN_PORT,
         node_port=traffic.node_port,
-        tunnel_port=tunnel_port,
+        tunnel_port=tunnel_port
+        or foresee_tunnel_port(host_addresses(lone_host) if lone_host else ()),
         has_plain_peers=traffic.has_plain_peers,
         silent_tunnels=silent_tunnels,
         rooms=tuple(
@@ -169,9 +172,7 @@ async def _gather_facts(
         name_servers=_count_name_servers(),
         lacks_engine_rules=bool(rules) and await _lacks_engine_rules(info, kernel),
         limits=limits(),
-        pool_holder=""
-        if overlay_port or missing_commands
-        else pool_holder(await _list_host_subnets(kernel)),
+        pool_holder=pool_holder(host_subnets(lone_host)) if lone_host else "",
     )
     tunnelled = traffic.list_tunnelled(facts.overlay_port)
     drops = read_drops(
@@ -219,11 +220,17 @@ async def _is_flushed(kernel: Kernel) -> bool:
     return True
 
 
-async def _list_host_subnets(kernel: Kernel) -> Sequence[str]:
+async def _look_at_host(kernel: Kernel) -> Host | None:
     try:
-        return host_subnets(await look_at_host(kernel, ()))
+        return await look_at_host(kernel, ())
     except OSError:
-        return ()
+        return None
+
+
+def foresee_tunnel_port(addresses: Iterable[str]) -> str:
+    """Return the port that a host with these addresses will need to encrypt in a swarm, or ""."""
+    ipv4 = (address for address in addresses if ":" not in address)
+    return "" if all(map(is_private, ipv4)) else f"{TUNNEL_PORT}/udp"
 
 
 def pool_holder(subnets: Iterable[str]) -> str:

@@ -128,7 +128,7 @@ class HostFacts(msgspec.Struct, frozen=True, kw_only=True):
     is_clock_kept: bool | None = None
     #: How many name servers /etc/resolv.conf lists.
     name_servers: int = 1
-    #: the WireGuard port, "51820/udp"; empty while the node has no tunnel
+    #: the WireGuard port, "51820/udp"; empty if the host has no tunnel, and is not about to get one
     tunnel_port: _PortOrEmpty = ""
     #: False if the node exchanges VXLAN with all other nodes only through its tunnel.
     has_plain_peers: bool = True

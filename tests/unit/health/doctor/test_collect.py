@@ -76,6 +76,11 @@ def test_only_routes_that_leave_no_room_clash_with_the_pool(
     assert pool_holder(subnets) == holder
 
 
+def test_a_host_with_a_public_address_needs_the_tunnels_port_before_it_joins():
+    assert collect.foresee_tunnel_port(["10.0.0.2", "198.51.100.7"]) == "51820/udp"
+    assert not collect.foresee_tunnel_port(["10.0.0.2", "2001:db8::7"])
+
+
 @pytest.mark.parametrize(("overflows", "neighbours"), [("00", None), ("0a", Limit(1025, 1024))])
 def test_limits_are_read_where_the_kernel_shows_them(
     tmp_path: Path, overflows: str, neighbours: Limit | None
