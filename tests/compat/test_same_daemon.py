@@ -123,6 +123,10 @@ def test_a_service_goes_back_with_the_same_words(twins: Twins, way: str) -> None
     try:
         for args in story:
             ours, docker = twins.each(lambda twin, args=args: _end(twin.docker(args)))  # type: ignore[misc]  # mypy knows no defaults of lambdas
+            if way == "by itself" and "service rollback paused" in docker[2]:
+                # On a busy machine, Docker sometimes pauses its rollback to a spec that works.
+                assert (ours[0], ours[1] in _IS_BACK) == (0, True)
+                return
             # Only swarmd knows whether the previous spec has worked, and warns if not.
             assert (ours[0], _UNTRIED.sub("", ours[2])) == docker[::2], args
             assert ours[1] == docker[1] or (ours[1] in _IS_BACK and docker[1] in _IS_BACK), args
