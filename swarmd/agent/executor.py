@@ -53,11 +53,16 @@ from swarmd.errors import EngineError, PreconditionError, SwarmError, Unavailabl
 from swarmd.lib.tasks import expire
 from swarmd.model.ids import TaskID
 from swarmd.model.spec import ServiceSpec
+from swarmd.model.storage.moved_volumes import describe_moved_volume, is_nested
 from swarmd.model.storage.operation import INCOMING_INFIX, OPERATION_LABEL, describe_incoming_mount
 from swarmd.model.storage.stamps import WAITING_FOR_DATA, ExpectedCopy
 from swarmd.model.storage.volumes import clean_paths
 from swarmd.model.storage.writers import describe_wait
-from swarmd.model.storage.written import describe_moved_volume, find_empty_path, has_place
+from swarmd.model.storage.written import (
+    find_new_path,
+    has_place,
+    with_undeclared_volume,
+)
 from swarmd.model.task import Task
 from swarmd.ports import Engine, Seconds
 from swarmd.wire.container import ContainerHost, ContainerRequest, container_request
@@ -393,9 +398,10 @@ class Executor:
         if host is None:
             return _HOST_UNKNOWN
         image = await self._resolve_image(action)
+        spec = with_undeclared_volume(action.spec)
         request = container_request(
-            await self._select_image_volumes(action, image or action.image),
-            action.spec,
+            await self._select_image_volumes(action.task, spec, image or action.image),
+            spec,
             host,
             action.networks,
             image=image or action.image,
@@ -424,25 +430,28 @@ class Executor:
             warnings=tuple(warnings),
         )
 
-    async def _select_image_volumes(self, action: Create, reference: str) -> Task:
+    async def _select_image_volumes(self, task: Task, spec: ServiceSpec, reference: str) -> Task:
         """Return the task with the inherited volumes for which it has a place.
 
         Raises PreconditionError if the image keeps its data at another path than before.
         """
-        task = action.task
         if not task.image_volumes:
             return task
         image = await self._engine.inspect_image(reference)
         if image is None:
             raise EngineError(404, f"No such image: {reference}")
         declared = clean_paths(image.volumes)
+        inherited_paths = {mount.target for mount in task.image_volumes}
+        empty_paths = [path for path in declared if path not in inherited_paths]
         kept = []
         for mount in task.image_volumes:
-            if has_place(action.spec, declared, mount):
+            if has_place(spec, declared, mount):
                 kept.append(mount)
-                continue
-            path = find_empty_path(action.spec, declared, task.image_volumes)
-            if path and await self._engine.inspect_volume(mount.volume):
+            elif not await self._engine.inspect_volume(mount.volume):
+                continue  # a user has deleted it
+            elif is_nested(mount.target, mount.other_targets, declared):
+                kept.append(mount)
+            elif path := find_new_path(spec, empty_paths, mount):
                 raise PreconditionError(describe_moved_volume(mount.volume, mount.target, path))
         return msgspec.structs.replace(task, image_volumes=tuple(kept))
 

@@ -56,7 +56,9 @@ def _list_watched(
             if holds_data(mount.volume or mount.path):
                 yield mount, WrittenMount(target=mount.target)
         elif ANONYMOUS.fullmatch(mount.volume) and keeps_anonymous_volume(spec, mount.target):
-            yield mount, WrittenMount(target=mount.target, volume=mount.volume)
+            others = tuple(other.target for other in container.mounts if other is not mount)
+            finding = WrittenMount(target=mount.target, volume=mount.volume, other_targets=others)
+            yield mount, finding
 
 
 def _log_failure(local: Local, mount: ContainerMount, error: Exception) -> None:

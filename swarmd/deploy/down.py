@@ -286,7 +286,9 @@ class Scope:
             name = volume["Name"]
             is_labelled = volume.get("Stack") == self.stack and ("volume", name) not in external
             is_kept_anonymous = volume.get("IsAnonymous") and volume.get("IsKept")
-            tasks = volume["UsedBy"] if is_kept_anonymous else ()
+            # A spec that names such a volume has it as an external one.
+            is_implicit = is_kept_anonymous and not _is_mounted(name, specs.values())
+            tasks = volume["UsedBy"] if is_implicit else ()
             users = {task.partition(".")[0] for task in tasks}
             is_of_leaving = users and users <= specs.keys()
             if (is_own(name) or is_of_leaving) and not _is_mounted(name, self.staying.values()):

@@ -121,6 +121,8 @@ class WrittenMount(Record, frozen=True, kw_only=True, gc=False):
     target: str
     #: the engine's name of the anonymous volume; empty for a folder
     volume: str = ""
+    #: for an anonymous volume, the paths of the container's other writable mounts
+    other_targets: tuple[str, ...] = ()
 
 
 class HostPort(Record, frozen=True, kw_only=True, gc=False):

@@ -84,7 +84,7 @@ def plan_names(
             )
         if name in completed and not already_named:
             obstacle = "a new mount would run it again"
-        if name in bindable and _is_overlapping_replica(spec):
+        if name in bindable and is_overlapping_replica(spec):
             left_to_leader[name] = paths
         elif obstacle:
             warnings[name] = (
@@ -215,7 +215,7 @@ def _explain_obstacle(name: str, services: Mapping[str, api.ServiceSpec]) -> str
     return ""
 
 
-def _is_overlapping_replica(spec: api.ServiceSpec) -> bool:
+def is_overlapping_replica(spec: api.ServiceSpec) -> bool:
     """Return whether only `start-first` or a canary keeps a single replica's volumes unnamed."""
     is_single = "Replicated" in spec["Mode"] and not has_replicas(spec)
     is_free = spec["Labels"].get(STICKY) == "no"

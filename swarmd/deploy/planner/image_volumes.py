@@ -23,6 +23,7 @@ from swarmd.compose.project.image_volumes import (
     Paths,
     add_mounts,
     find_kept,
+    is_overlapping_replica,
     list_mounted_paths,
     make_source,
     plan_names,
@@ -38,6 +39,7 @@ from swarmd.model.deployment.project import COMPOSE, read_adopted_paths
 from swarmd.model.features import IMAGE_VOLUMES_LEVEL, LEVEL_0_7
 from swarmd.model.names import BUILT, is_image, tagged_image
 from swarmd.model.settings import is_sticky
+from swarmd.model.storage.moved_volumes import describe_moved_volume, is_nested
 from swarmd.model.storage.operation import INCOMING_INFIX, KEPT_SUFFIX
 from swarmd.model.storage.undeclared import UNDECLARED_DATA, has_undeclared_data
 from swarmd.model.storage.volumes import (
@@ -48,7 +50,6 @@ from swarmd.model.storage.volumes import (
     expand_slot,
     home_slot,
 )
-from swarmd.model.storage.written import describe_moved_volume
 
 
 def look_up_volumes(
@@ -134,7 +135,31 @@ class VolumePlanner:
         }
         self._declared_by_short_name = declared
         self._declared = {name_in(self._stack, name): paths for name, paths in declared.items()}
+        #: the deployed specs, and the last ones of the services that `down` has left volumes of
+        self._earlier_specs = {**self._find_removed_specs(), **self._swarm.services}
         self._plan_volumes()
+
+    def _find_removed_specs(self) -> Mapping[str, api.ServiceSpec]:
+        names = self._selected_services - self._swarm.services.keys()
+        prefix = f"{self._stack}_{UNNAMED}"
+        if not names or self._is_take_over:
+            return {}
+        volumes = self._swarm.volumes()["Volumes"]
+        existing = {volume["Name"] for volume in volumes if volume["Name"].startswith(prefix)}
+        has_left_anonymous = any(
+            volume.get("IsAnonymous") and volume.get("IsKept") and not volume["UsedBy"]
+            for volume in volumes
+        )
+        if not (existing or has_left_anonymous):
+            return {}
+        return {
+            name: spec
+            for name, spec in self.facts.find_last_specs(self._stack, names).items()
+            if (has_left_anonymous and is_overlapping_replica(spec))
+            or any(
+                expand_slot(kept, 1) in existing for kept in find_kept(self._stack, spec).values()
+            )
+        }
 
     def _plan_volumes(self) -> None:
         whole = self._base_plan.whole or self._base_plan.specs(self._base_plan.files.loaded)
@@ -147,7 +172,7 @@ class VolumePlanner:
         naming = plan_names(
             whole,
             paths,
-            self._swarm.services,
+            self._earlier_specs,
             completed - set(self._tasks.stopped),
             self._list_bindable(whole),
         )
@@ -182,19 +207,41 @@ class VolumePlanner:
         self._plan_homes()
 
     def _check_moved_volumes(self, specs: compose.StackSpecs, kept: Paths) -> None:
-        """Raise PreconditionError if a new image would leave a volume, and get an empty one instead."""
-        for name in sorted(self._selected_services & kept.keys()):
+        """Raise PreconditionError if a service would leave a volume, and get an empty one instead."""
+        for name in sorted(self._selected_services & kept.keys() & self._earlier_specs.keys()):
             spec = specs.services[name]
-            deployed = self._find_kept_mounts(name)
+            earlier = self._earlier_specs[name]
+            volumes = find_kept(self._stack, earlier)
             mounted = list_mounted_paths(spec)
-            left_paths = deployed.keys() - mounted - set(kept[name])
-            for path in sorted(set(kept[name]) - mounted - deployed.keys()):
-                source = expand_slot(make_source(self._stack, spec, path), 1)
-                if left_paths and not self._swarm.copies(source):
-                    former_path = min(left_paths)
-                    volume = expand_slot(deployed[former_path], 1)
-                    cause = describe_moved_volume(volume, former_path, path)
-                    raise PreconditionError(f"{self._format_names([name])} cannot start: {cause}")
+            left_paths = sorted(volumes.keys() - mounted - set(kept[name]))
+            empty_paths = [
+                path
+                for path in sorted(set(kept[name]) - mounted - volumes.keys())
+                if not self._swarm.copies(expand_slot(make_source(self._stack, spec, path), 1))
+            ]
+            short_name = self._format_names([name])
+            if empty_paths and left_paths:
+                volume = expand_slot(volumes[left_paths[0]], 1)
+                cause = describe_moved_volume(volume, left_paths[0], empty_paths[0])
+                raise PreconditionError(f"{short_name} cannot start: {cause}")
+            if empty_paths and name not in self._swarm.services and is_overlapping_replica(earlier):
+                raise PreconditionError(
+                    f"{short_name} would start without its anonymous volume at {empty_paths[0]}: run "
+                    "`swarmd up` once with its former `order` and canary, and change those afterwards"
+                )
+
+    def _list_nested_paths(self, name: str, spec: api.ServiceSpec) -> set[str]:
+        """Return the service's named paths inside a mount at which its image now has a `VOLUME`."""
+        earlier = self._earlier_specs.get(name)
+        if earlier is None:
+            return set()
+        declared = list_mounted_paths(spec).intersection(self._declared.get(name, ()))
+        return {
+            path
+            for path, source in find_kept(self._stack, earlier).items()
+            if path not in list_mounted_paths(spec) and self._swarm.copies(expand_slot(source, 1))
+            if is_nested(path, list_mounted_paths(earlier), declared)
+        }
 
     def _list_bindable(self, specs: compose.StackSpecs) -> set[str]:
         """Return the services whose anonymous volumes the leader is able to keep.
@@ -233,7 +280,7 @@ class VolumePlanner:
             old.path for old in self._anonymous_volumes if old.service == name and old.path
         )
         deployed_paths = {*self._find_kept_mounts(name), *running_paths}
-        paths = self._declared.get(name, deployed_paths)
+        paths = {*self._declared.get(name, deployed_paths), *self._list_nested_paths(name, spec)}
         deployed_image = self._swarm.services.get(name, {}).get("Labels", {}).get(IMAGE_LABEL)
         # Adding the mount replaces the task, whose container has the only copy of the data.  So it
         # is added only if the image changes anyway, or if the path is a volume already.

@@ -139,10 +139,12 @@ def _list_named_by_up(view: View, service: Service) -> Iterator[WrittenMount]:
     spec = view.spec(service)
     prefix = f"{spec.labels.get(NAMESPACE_LABEL)}_{UNNAMED}"
     versions = (stored.spec for _, stored in sorted(view.specs_of(service.id).items()))
-    for mount in (mount for former in versions if is_compose(former) for mount in former.mounts):
-        target = posixpath.normpath(mount.target)
-        if mount.source.startswith(prefix) and is_anonymous(spec, target):
-            yield WrittenMount(target=target, volume=mount.source)
+    for former in filter(is_compose, versions):
+        sources = {posixpath.normpath(mount.target): mount.source for mount in former.mounts}
+        for target, source in sources.items():
+            if source.startswith(prefix) and is_anonymous(spec, target):
+                others = tuple(other for other in sources if other != target)
+                yield WrittenMount(target=target, volume=source, other_targets=others)
 
 
 def _add_folder_node(view: View, binding: Binding, choice: Choice) -> Binding:

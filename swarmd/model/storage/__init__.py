@@ -17,6 +17,7 @@ What a spec says about its data:
     per_slot       expands the mount option `per=slot`
     databases      whether a spec starts the server of a known database
     undeclared     recognises Redis and Valkey, whose images declare no volume for their data
+    moved_volumes  what becomes of a volume when a new image has its `VOLUME` elsewhere
     migration      whether one version of a service may leave data that another cannot read
     coverage       the mounts that a dump covers, and the mounts that backups leave out
     host_folders   the folders of the host in which a service may keep data

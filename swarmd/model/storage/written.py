@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from swarmd.model.containers.container_options import options_of
 from swarmd.model.deployment.project import is_compose
 from swarmd.model.settings import CANARY, STICKY, is_one_off
-from swarmd.model.spec import ContainerSpec, ModeKind, Mount, ServiceSpec, UpdateOrder
+from swarmd.model.spec import ModeKind, Mount, ServiceSpec, UpdateOrder
 from swarmd.model.storage.databases import is_cache
 from swarmd.model.storage.undeclared import UNDECLARED_DATA, has_undeclared_data
 from swarmd.model.storage.volumes import clean_paths
@@ -83,44 +83,47 @@ def with_image_volumes(spec: ServiceSpec, kept: Sequence[WrittenMount]) -> Servi
     return replace(spec, task_template=replace(spec.task_template, container_spec=container))
 
 
+def with_undeclared_volume(spec: ServiceSpec) -> ServiceSpec:
+    """Return the spec with an anonymous volume for data that a known image keeps without a `VOLUME`."""
+    container = spec.task_template.container_spec
+    if (
+        container is None
+        or find_mount(spec, UNDECLARED_DATA)
+        or not has_undeclared_data(container.image, container.command, container.args)
+        or not (may_be_bound(spec) and keeps_anonymous_volume(spec, UNDECLARED_DATA))
+    ):
+        return spec
+    mounts = (*container.mounts, Mount(type="volume", target=UNDECLARED_DATA))
+    container = replace(container, mounts=mounts)
+    return replace(spec, task_template=replace(spec.task_template, container_spec=container))
+
+
 def has_place(spec: ServiceSpec, declared: Collection[str], mount: WrittenMount) -> bool:
     """Whether the spec, or an image with these `VOLUME` paths, expects a volume at the mount's path.
 
     Another node has reported the mount, and must not be able to put files anywhere else.
     """
-    if mount.target in declared or find_mount(spec, mount.target):
-        return True
-    container = spec.task_template.container_spec or ContainerSpec()
-    return mount.target == UNDECLARED_DATA and has_undeclared_data(
-        container.image, container.command, container.args
-    )
+    return mount.target in declared or find_mount(spec, mount.target) is not None
 
 
-def find_empty_path(
-    spec: ServiceSpec, declared: Collection[str], inherited: Iterable[WrittenMount]
-) -> str:
-    """Return a `VOLUME` for data at which a task gets a new volume that nobody has asked for, or ""."""
-    paths = set(declared).difference(mount.target for mount in inherited)
+def find_new_path(spec: ServiceSpec, declared: Collection[str], mount: WrittenMount) -> str:
+    """Return a `VOLUME` for data that the mount's writer lacked, and that the spec omits, or ""."""
+    paths = (path for path in declared if path not in mount.other_targets)
     unasked = (path for path in paths if not find_mount(spec, path))
     return min((path for path in unasked if keeps_anonymous_volume(spec, path)), default="")
-
-
-def describe_moved_volume(volume: str, former_path: str, path: str) -> str:
-    """Return why a service does not start with an image that has moved its `VOLUME`."""
-    return (
-        f"its data is in volume {volume} at {former_path}, but its image now has a VOLUME at {path} "
-        f"instead, which would be empty. Go back to the former image, or mount that volume at {path} "
-        "if the image can read it there. To start empty, mount a new volume at that path"
-    )
 
 
 def select_valid(reported: Iterable[WrittenMount]) -> tuple[WrittenMount, ...]:
     """Return those of a node's findings that are safe to store, and to mount in later tasks."""
     valid = [
-        mount
+        replace(mount, other_targets=tuple(filter(_is_path, mount.other_targets))[:_MAX_MOUNTS])
         for mount in reported
-        if len(mount.target) <= _MAX_TARGET_CHARS and mount.target.isprintable()
-        if clean_paths([mount.target]) == (mount.target,)
+        if _is_path(mount.target)
         if not mount.volume or ANONYMOUS.fullmatch(mount.volume)
     ]
     return tuple(valid[:_MAX_MOUNTS])
+
+
+def _is_path(target: str) -> bool:
+    is_short_text = len(target) <= _MAX_TARGET_CHARS and target.isprintable()
+    return is_short_text and clean_paths([target]) == (target,)

@@ -146,10 +146,9 @@ class SimEngine:
         sources = tuple(mount.source for mount in parsed.host_config.mounts)
         state.check_sources(sources)
         mounted = {mount.target for mount in parsed.host_config.mounts if mount.source}
-        declared = state.registry.list_volumes(parsed.image)
-        anonymous = {
-            path: state.add_anonymous_volume(path) for path in sorted(set(declared) - mounted)
-        }
+        asked = (mount.target for mount in parsed.host_config.mounts if mount.type == "volume")
+        declared = {*state.registry.list_volumes(parsed.image), *asked}
+        anonymous = {path: state.add_anonymous_volume(path) for path in sorted(declared - mounted)}
         sources += tuple(anonymous.values())
         writable = {
             mount.target: mount.source

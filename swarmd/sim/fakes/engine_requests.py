@@ -36,6 +36,7 @@ class _VolumeOptions(msgspec.Struct, rename="pascal", frozen=True):
 class _Mount(msgspec.Struct, rename="pascal", frozen=True):
     """A mount of a volume or a host path."""
 
+    type: str = ""
     source: str = ""
     target: str = ""
     read_only: bool = False

@@ -208,24 +208,84 @@ def test_an_image_that_moves_its_volume_starts_only_once_a_volume_is_chosen(
     assert read_rows(site, "db") == rows
 
 
-def test_a_rollback_may_leave_an_anonymous_volume_that_a_new_image_has_brought(site: Site) -> None:
-    for image in ("plain:1", "app:1"):
+def declare(site: Site, volumes: dict[str, tuple[str, ...]]) -> None:
+    for machine in site.world.machines:
+        machine.engine.registry.volumes |= volumes
+
+
+@pytest.mark.parametrize("always", [(), ("/config",)])
+def test_a_rollback_may_leave_an_anonymous_volume_that_a_new_image_has_brought(site, always):
+    declare(site, {"shop:1": always, "shop:2": (*always, "/v")})
+    for image in ("shop:1", "shop:2"):
         write(db={"image": image})
         run(site, DEPLOY)
     write_rows(site, "db")
     site.user.wait(20)
+    assert "swarmd.home.blog_db.1" in run(site, "swarmd node inspect h1 h2")
     run(site, "swarmd service rollback blog_db")
 
 
-def test_redis_keeps_its_journal_with_an_image_that_declares_no_volume(site: Site) -> None:
-    site.swarm.first.engine.registry.volumes |= {"redis:7": ("/data",)}
-    site.swarm.second.engine.registry.volumes |= {"redis:7": ("/data",)}
-    write(db={"image": "redis:7", "command": "--appendonly yes"})
+@pytest.mark.parametrize("deploy", [UP, DEPLOY])
+def test_a_volume_stays_inside_the_mount_to_which_a_new_image_moves_it(site, deploy):
+    declare(site, {"pg:17": ("/pg/data",), "pg:18": ("/pg",)})
+    write(db={"image": "pg:17", "volumes": ["data:/pg"]})
+    run(site, deploy)
+    rows = write_rows(site, "db")
+    site.user.wait(20)
+    write(db={"image": "pg:18", "volumes": ["data:/pg"]})
+    run(site, deploy)
+    assert read_rows(site, "db") == rows == {"db.1": ["row db.1"]}
+
+
+@pytest.mark.parametrize("first_image", ["redis:7", "redis:8"])
+def test_redis_keeps_its_journal_with_an_image_that_declares_no_volume(site, first_image):
+    declare(site, {"redis:7": ("/data",)})
+    write(db={"image": first_image, "command": "--appendonly yes"})
     run(site, DEPLOY)
     rows = write_rows(site, "db")
     site.user.wait(20)
-    run(site, "swarmd service update --image redis:8 blog_db")
+    run(site, "swarmd service update --force --image redis:8 blog_db")
     assert read_rows(site, "db") == rows == {"db.1": ["row db.1"]}
+
+
+EDITS = {
+    "a moved VOLUME": ({}, {"image": "app:2"}, "its data is in volume blog_at.db.v"),
+    "an overlap": ({}, START_FIRST, "it would start without its data at /v"),
+    "no overlap": (START_FIRST, {}, "would start without its anonymous volume at /v"),
+}
+
+
+@pytest.mark.parametrize(("before", "after", "refusal"), EDITS.values(), ids=EDITS)
+def test_an_edit_after_down_starts_nothing_empty_beside_its_data(site, before, after, refusal):
+    write(db=before)
+    run(site, UP)
+    rows = write_rows(site, "db")
+    site.user.wait(20)
+    run(site, "swarmd down")
+    write(db=after)
+    assert refusal in run(site, UP, 1)
+    write(db=before)
+    run(site, UP)
+    assert read_rows(site, "db") == rows
+    run(site, "swarmd down --volumes")
+    write(db=after)
+    run(site, UP)
+
+
+def test_down_spares_a_kept_anonymous_volume_that_the_file_has_as_external(site):
+    write(db={})
+    run(site, DEPLOY)
+    write_rows(site, "db")
+    ((_, _, host, volume),) = locate(site, "db")
+    site.user.wait(20)
+    run(site, "swarmd stack rm blog")
+    services = {"new": {"image": "app:1", "volumes": ["old:/v"]}}
+    volumes = {"old": {"external": True, "name": volume}}
+    project = {"name": "blog", "services": services, "volumes": volumes}
+    Path("compose.yaml").write_text(json.dumps(project))
+    run(site, UP)
+    run(site, "swarmd down --volumes")
+    assert volume in host.engine.volumes
 
 
 @pytest.mark.parametrize("first", ["swarmd up", DEPLOY])
