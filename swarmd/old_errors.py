@@ -11,6 +11,7 @@ from swarmd.errors import ErrorCode
 _RPC_PREFIX = r"(?:rpc error: code = \w+ desc = )?"
 #: Each pattern matches from the start of a message.
 _PATTERNS = {
+    # `peers.versions` recognises the oldest managers by "nobody may call".
     ErrorCode.UNKNOWN_CALL: "page not found|nobody may call |invalid JSON: Invalid enum value",
     ErrorCode.TOO_OLD: "the (leader's swarmd|swarmd of these (managers|nodes)) is too old",
     ErrorCode.UPGRADING: "the last manager that was too old for ",

@@ -48,6 +48,7 @@ from swarmd.peers import methods
 from swarmd.peers.address_change import placed
 from swarmd.peers.addresses import Addresses
 from swarmd.peers.identity import load, wipe
+from swarmd.peers.versions import check_known_managers
 from swarmd.ports import Address, CertificateFacts, Connection, Peer, Timestamp
 from swarmd.ports.bundle import Ports
 from swarmd.raft.interface import Witness
@@ -168,6 +169,7 @@ class Daemon:
         identity_at_current_address = placed(identity, self._ports.network)
         listen = Address(identity_at_current_address.listen_address)
         await preflight.check_ports(self._ports.network, listen, lambda: identity.credentials)
+        await check_known_managers(identity, self._ports.network)
         if identity.role is Role.MANAGER:
             await self._ports.load_manager_code()
         if identity.is_locked:
@@ -253,6 +255,8 @@ class Daemon:
         node = self._runner.node
         if node is not None and (advice := advise_on_refusal(node)):
             raise NotManagerError.from_advice(advice)
+        if node is not None and (mixture := node.explain_mixture()):
+            raise NotManagerError(mixture)
         return self._local_manager()
 
     def _local_manager(self) -> Manager:

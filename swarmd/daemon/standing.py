@@ -34,7 +34,7 @@ def get_standing(runner: NodeRunner) -> Standing:
     manager = node.manager
     is_manager = runner.is_manager
     state = "active" if is_manager or runner.is_ready else "pending"
-    error = runner.error or explain_refusal(node)
+    error = runner.error or explain_refusal(node) or node.explain_mixture()
     if error:
         state = "error"
     return Standing(

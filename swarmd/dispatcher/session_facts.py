@@ -63,6 +63,7 @@ def session_message(
         gossip_keys=cluster.gossip_keys,
         demoted=cluster.demoted,
         begun_at=cluster.begun_at,
+        swarm_level=cluster.feature_level,
         rotates_logs=cluster.rotates_logs,
         watches_writes=cluster.feature_level >= LEVEL_0_7,
         floating=floating if floating and node.id in floating.candidates else None,

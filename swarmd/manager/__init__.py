@@ -25,6 +25,7 @@ On every manager:
 
 Only on the leader:
 
+    old_nodes           waits for nodes from before 0.6.0 to be upgraded, and raises the level
     leader_loops        lists and runs all of these loops, and those of other packages
     raft_membership     keeps Raft's members in sync with the node records
     witness             transfers leadership if this manager is a witness, which should only vote

@@ -20,6 +20,7 @@ from swarmd.errors import (
     NoLeaderError,
     NotFoundError,
     NotPermittedError,
+    PreconditionError,
     UnavailableError,
 )
 from swarmd.lib.redact import redacted
@@ -27,6 +28,7 @@ from swarmd.manager.join_tunnels import check_untried_host
 from swarmd.manager.signer import Signer
 from swarmd.model.assignment import ManagerAddress
 from swarmd.model.cluster import Cluster, Lock, to_logical_time
+from swarmd.model.features import OLDEST_LEVEL, WAY_UP
 from swarmd.model.ids import ClusterID, NodeID, RequestID, id_from
 from swarmd.model.node import Availability, Node, NodeSpec, NodeStatus, Role, limit_availability
 from swarmd.model.spec import SECOND
@@ -41,6 +43,11 @@ from swarmd.wire.packed import pack, unpack
 
 #: The pause between checks whether a new certificate would be dated after the node's demotion.
 DATE_AGAIN_S: Seconds = 0.25
+#: 0.6.0 is refused too, because its request is the same as that of the versions before it.
+_UNKNOWN_VERSION = (
+    "only a host with swarmd 0.7 or newer can join this swarm: upgrade it here, and join again. "
+    f"Hosts that are in a swarm with a version before 0.6.0 have two ways up. {WAY_UP}"
+)
 
 
 class JoinCall(msgspec.Struct, frozen=True, kw_only=True):
@@ -53,6 +60,8 @@ class JoinCall(msgspec.Struct, frozen=True, kw_only=True):
     data_path_address: str = ""
     #: see `join_tunnels`
     has_tried_tunnel: bool = False
+    #: the feature level of its swarmd; versions before 0.7 send none
+    feature_level: int = 0
 
     def __repr__(self) -> str:
         return redacted(self, "token")
@@ -78,6 +87,8 @@ class Issued(msgspec.Struct, frozen=True, kw_only=True):
     begun_at: Timestamp = 0
     #: the lock that encrypts a manager's keys; a worker's keys are not encrypted
     lock: Lock = Lock()
+    #: `Cluster.feature_level`; a leader of 0.6.0 sends none
+    swarm_level: int = 0
 
     def __repr__(self) -> str:
         return redacted(self, "gossip_keys")
@@ -108,6 +119,8 @@ class Authority:
     async def join(self, peer: Peer, payload: bytes) -> bytes:
         """Admit a node to the swarm: `JoinCall` → `Issued`."""
         call = unpack(payload, JoinCall)
+        if call.feature_level < OLDEST_LEVEL:
+            raise PreconditionError(_UNKNOWN_VERSION)
         is_forwarded = peer.role == Role.MANAGER
         if not (call.has_tried_tunnel or is_forwarded):
             check_untried_host(self._store.view(), call.token, call.data_path_address or peer.host)
@@ -213,6 +226,7 @@ class Authority:
             managers=managers_of(self._store.view()),
             gossip_keys=cluster.gossip_keys,
             begun_at=cluster.begun_at,
+            swarm_level=cluster.feature_level,
             lock=cluster.lock if role is Role.MANAGER else Lock(),
         )
 

@@ -47,6 +47,8 @@ class RoleWatcherHooks(msgspec.Struct, frozen=True, kw_only=True):
     witness: Witness
     #: tells whether a node is currently allowed to be a Raft member
     believes: Believes
+    #: raises UnavailableError unless the manager at an address runs 0.6.0 or later
+    check_manager: Callable[[str], Awaitable[None]]
     #: tells a node where the managers are
     announce: Announce
     meet: Meet

@@ -23,6 +23,7 @@ from swarmd.manager.ca_server import Authority
 from swarmd.manager.hooks import ManagerHooks
 from swarmd.manager.join_tunnels import answer_meet
 from swarmd.manager.leader_loops import LeaderLoops
+from swarmd.manager.old_nodes import OldNodes
 from swarmd.manager.raft_join import EnlistCall, demand_level, enlisted_member
 from swarmd.manager.raft_membership import remembering
 from swarmd.manager.recovered_records import first_changes
@@ -30,15 +31,17 @@ from swarmd.manager.secret_keys import SecretKeys
 from swarmd.manager.signer import Signer
 from swarmd.manager.timekeeper import Timekeeper
 from swarmd.manager.witness import choose_successor
-from swarmd.model.assignment import ManagerAddress
+from swarmd.model.assignment import ManagerAddress, SessionRequest
+from swarmd.model.features import OLDEST_LEVEL
 from swarmd.model.ids import NodeID, RequestID
 from swarmd.model.node import Role
+from swarmd.net.addresses import join_address, split_address
 from swarmd.net.serve import Handler
 from swarmd.peers import methods
 from swarmd.peers.identity import Identity
 from swarmd.peers.manager_picker import Directory
 from swarmd.peers.pool import ConnectionPool
-from swarmd.ports import Connection, Peer, Timestamp
+from swarmd.ports import Address, Connection, Peer, Timestamp
 from swarmd.ports.bundle import Ports
 from swarmd.raft.interface import NotLeaderError, RaftConfig, RaftID, RefusedError
 from swarmd.raft.member import RaftDriver, RaftPorts
@@ -120,6 +123,7 @@ class Manager:
         self.timekeeper = Timekeeper(self.store, self.raft, ports.clock, links)
         self.store.time_source = self.timekeeper
         self.quorum = QuorumWatch(self.store, self.raft, ports, links)
+        self.old_nodes = OldNodes(self.store, self.raft, ports.clock)
         self.issuing = Signer(ports, hooks.credentials)
         self.authority = Authority(
             self.store, ports.crypto, self.issuing, self.call_leader, self.is_leader
@@ -160,6 +164,8 @@ class Manager:
             async with asyncio.TaskGroup() as group:
                 # Apply all that earlier leaders have acknowledged before deciding anything.
                 if not await self._catch_up(term):
+                    continue
+                if not (self._is_recovering or await self.old_nodes.take_up(term)):
                     continue
                 node_hooks = self._hooks.node
                 resets = self.store.resets
@@ -311,16 +317,27 @@ class Manager:
         manager = self._find_manager(raft_id)
         if manager is None:
             raise NotFoundError("raft member", raft_id)
+        if self._may_be_too_old(manager.node_id):
+            await self._hooks.node.check_manager(manager.address)
         connection = await self._links.dial(manager.address, methods.RAFT, node_id=manager.node_id)
         connection.send(self._identity.raft_id.encode())
         return connection
+
+    def _may_be_too_old(self, node_id: str) -> bool:
+        """Whether nothing shows yet that this other manager runs 0.6.0 or later."""
+        view = self.store.glance()
+        swarm_level = view.cluster.feature_level if view.cluster else 0
+        if max(swarm_level, self._identity.swarm_level) < OLDEST_LEVEL:
+            return True
+        node = view.node(node_id)
+        return bool(node and node.member and node.member.feature_level < OLDEST_LEVEL)
 
     async def attach(self, connection: Connection, claimed: str) -> None:
         """Serve a peer's Raft connection.  `claimed` is the member id that the peer has sent.
 
         Raises NotPermittedError if that id belongs to another node.  An unknown id is accepted.  A
         lagging follower does not know the new id of a node that was promoted again, and may have to
-        learn it from that node.
+        learn it from that node.  Raises UnavailableError for a version before 0.6.0.
         """
         if self._is_recovering:
             raise NotPermittedError("this manager is recovering the swarm as its only manager")
@@ -330,6 +347,10 @@ class Manager:
             raise NotPermittedError(
                 f"node {node_id} claims to be raft member {claimed}, which is {manager.node_id}"
             )
+        if self._may_be_too_old(node_id):
+            port = split_address(Address(self._identity.advertise_address))[1]
+            address = manager.address if manager else join_address(connection.peer.host, port)
+            await self._hooks.node.check_manager(address)
         await self.raft.attach(RaftID(claimed), connection)
 
     # ---- calls
@@ -373,12 +394,21 @@ class Manager:
             methods.ATTACH: self._dispatcher_call(Dispatcher.attach),
             methods.CONTAINERS: self._dispatcher_call(Dispatcher.containers),
             methods.PUBLISH_LOGS: self._dispatcher_call(Dispatcher.publish_logs),
-            methods.SESSION: self._dispatcher_stream(self._session),
+            methods.SESSION: self._admit_session,
             methods.ASSIGNMENTS: self._dispatcher_stream(Dispatcher.assignments),
             methods.DATA_PLANE: self._dispatcher_stream(Dispatcher.data_plane),
             methods.RESUME_PLANE: self._dispatcher_stream(Dispatcher.resume_plane),
             methods.LOG_SUBSCRIPTIONS: self._dispatcher_stream(Dispatcher.log_subscriptions),
         }
+
+    def _admit_session(
+        self, peer: Peer, payload: bytes
+    ) -> Awaitable[bytes] | AsyncGenerator[bytes, None]:
+        """Open a session, unless the node is too old.  Even a leader that waits hears its level."""
+        if self.raft.leading_term() is not None:
+            level = unpack(payload, SessionRequest).description.feature_level
+            self.old_nodes.admit(peer.node_id, level)
+        return self._dispatcher_stream(self._session)(peer, payload)
 
     def _session(
         self, dispatcher: Dispatcher, peer: Peer, payload: bytes

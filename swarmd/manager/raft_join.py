@@ -7,7 +7,9 @@ and `raft_membership` later makes it a voter.
 import msgspec
 
 from swarmd.errors import NotPermittedError
+from swarmd.model.features import OLDEST_LEVEL
 from swarmd.model.node import Member
+from swarmd.peers.versions import MixtureError, explain_mixture
 from swarmd.store.entry import level_of
 from swarmd.store.view import View
 
@@ -43,6 +45,8 @@ def demand_level(view: View, node_id: str, level: int) -> None:
 
     A manager that cannot read the log would stop at its first entry.
     """
+    if level < OLDEST_LEVEL:
+        raise MixtureError(explain_mixture(f"node {node_id}"))
     needed = level_of(view.cluster)
     if level < needed:
         raise NotPermittedError(

@@ -16,6 +16,7 @@ from swarmd.model.node import Role
 from swarmd.model.spec import SECOND
 from swarmd.peers.identity import Identity
 from swarmd.ports import CertificateFacts, Timestamp
+from swarmd.store.entry import FEATURE_LEVEL
 
 _replace = msgspec.structs.replace
 
@@ -48,6 +49,7 @@ def alone(identity: Identity, now: Timestamp) -> Identity:
         # The new epoch must be later, even if the clock was set back since the last one began.
         begun_at=max(now, identity.begun_at + 1),
         is_beginning_anew=True,
+        swarm_level=FEATURE_LEVEL,
         lock=_mark_outdated(identity.lock),
     )
 

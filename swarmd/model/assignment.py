@@ -100,6 +100,8 @@ class SessionMessage(Record, frozen=True, kw_only=True):
     saves: tuple[str, ...] | None = None
     #: whether the node is to report `NodeDescription.pooled_volumes`; from `LEVEL_0_7` on
     lists_pool: bool = False
+    #: `Cluster.feature_level`; a leader of 0.6.0 sends none
+    swarm_level: int = 0
 
     def __repr__(self) -> str:
         return redacted(self, "gossip_keys")

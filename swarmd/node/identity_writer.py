@@ -30,8 +30,8 @@ def apply_session(identity: Identity, message: SessionMessage) -> Identity:
         managers=message.managers or identity.managers,
         gossip_keys=message.gossip_keys,
         trusted=message.trusted or identity.trusted,
-        # An older leader does not send this field.
         demoted=message.demoted or identity.demoted,
+        swarm_level=message.swarm_level or identity.swarm_level,
     )
 
 

@@ -39,6 +39,7 @@ from swarmd.manager.hooks import NodeHooks, RoleWatcherHooks
 from swarmd.manager.recovery import AnnouncementReply, LeaderAnnouncement, following
 from swarmd.manager.role_watcher import RoleWatcher
 from swarmd.model.assignment import ManagerAddress, SessionMessage
+from swarmd.model.features import OLDEST_LEVEL
 from swarmd.model.ids import NodeID
 from swarmd.model.networking.dataplane import PlaneNode
 from swarmd.model.networking.devices import GOSSIP_PORT
@@ -66,6 +67,7 @@ from swarmd.peers.listener import PeerListener
 from swarmd.peers.manager_picker import ManagerPicker
 from swarmd.peers.pool import ConnectionPool
 from swarmd.peers.trust import Trust
+from swarmd.peers.versions import ManagerCheck
 from swarmd.ports import Address, Connection, Credentials, Peer
 from swarmd.ports.bundle import Ports
 from swarmd.routes.samples import ProxyCalls, read_samples
@@ -112,6 +114,7 @@ class Node:
         #: the connections to nodes of any role
         self.peers = ConnectionPool(ports.network, credentials, self.trust.judge_node)
         self._listener = PeerListener(ports, credentials, self._serve, self.trust.is_over)
+        self._manager_check = ManagerCheck(self.links)
         self.manager_picker = ManagerPicker(self.links, get_identity, self._manager, self._learn)
         self.renewal = CertificateRenewal(
             get_identity, self.keep, ports, self.links, self._leader, self._manager
@@ -247,6 +250,7 @@ class Node:
         hooks = RoleWatcherHooks(
             witness=witness,
             believes=self.trust.believes_member,
+            check_manager=self._manager_check.check,
             announce=self._announce,
             meet=self.planes.meet,
             usage=self.collector.current,
@@ -477,8 +481,7 @@ class Node:
         answer = await self.peers.call(
             address, methods.SUMMON, pack(announcement), timeout_s=TOLD_S
         )
-        # An older swarmd sends an empty reply.
-        return unpack(answer, AnnouncementReply) if answer else AnnouncementReply()
+        return unpack(answer, AnnouncementReply)
 
     async def _on_announcement(self, peer: Peer, payload: bytes) -> bytes:
         """Handle an encoded `LeaderAnnouncement`, and return an encoded `AnnouncementReply`."""
@@ -532,7 +535,16 @@ class Node:
         # Wait for the tunnel's key.  If the node reported none, the others would close their
         # tunnels to it.
         await self.planes.tunnel.has_begun.wait()
-        return await self.manager_picker.connect()
+        client = await self.manager_picker.connect()
+        if self.identity.swarm_level < OLDEST_LEVEL and client.address != self.identity.own_door:
+            await self._manager_check.check(client.address)
+        return client
+
+    def explain_mixture(self) -> str:
+        """Return why versions before 0.6.0 keep this node from working, or "" if they do not."""
+        if self.manager is not None and self.manager.old_nodes.refusal:
+            return self.manager.old_nodes.refusal
+        return self._manager_check.refusal if self.session is None else ""
 
     def _on_session(self, message: SessionMessage) -> bool:
         """Apply a session message, and return False if its sender belongs to a former epoch."""

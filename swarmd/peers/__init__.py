@@ -11,6 +11,7 @@ addresses          chooses its listen and advertise addresses
 address_change     follows a change of the host's address
 methods            the names of all calls, and who may make them
 trust              verifies callers and servers
+versions           refuses managers with a version before 0.6.0
 listener           the node's port and its incoming connections
 pool               outgoing connections, one for each address
 fan_out            asks all ready nodes the same question

@@ -113,6 +113,8 @@ class Identity(msgspec.Struct, frozen=True, kw_only=True):
     begun_at: Timestamp = 0
     #: Whether this manager's recovery or restore has not finished.  The next start resumes it.
     is_beginning_anew: bool = False
+    #: The swarm's feature level, as last heard.  It is 0 until a leader of 0.7 or later has told it.
+    swarm_level: int = 0
     #: Whether the certificate's key was once on this disk unencrypted, and must be replaced.
     is_key_to_change: bool = False
     #: The lock that encrypts the keys on the disk.  Its own key is never written.

@@ -107,7 +107,7 @@ IO = {
         "address_watch certificate_renewal container_inventory faults gossip_verdicts identity_writer liveness_probe "
         "manager_addresses node"
     ),
-    "peers": "api_tunnel dispatcher_client fan_out listener manager_picker pool",
+    "peers": "api_tunnel dispatcher_client fan_out listener manager_picker pool versions",
     "ports": "bundle",
     "raft": "links member pinned snapshotter waiting",
     "routes": "feed loop meter monitor ordering shared_reading acme acme_calls dns_provider dns_zones",

@@ -1,20 +1,20 @@
 """Records a version of swarmd: `python -m tests.real.record COMMIT` writes `tests/fixtures/COMMIT`.
 
     swarmd.tar.xz   the package, to run nodes of that version where the history is not at hand
-    packaging.tar.xz  what else its .deb is built from, since 0.4.0
+    packaging.tar.xz  what else its .deb is built from; only the latest release needs it
     state.tar.xz    the state directories of a manager and a worker, killed while services ran
     said.json       what that manager's API said of the swarm at the end
-    messages.json.xz  what the daemons received from each other (`message_tap`), since 0.6.0
-    stack/          the last three for a second swarm (`record_stack`), if the version has secrets
-    data/           the same for a third swarm (`record_data`), if the version has mirrors
-    projects/       the same for a fourth swarm (`record_projects`), since 0.5.0
-    plain/          the same for a fifth swarm (`record_plain`), since 0.6.0
-    swarm_mode/     state and answers of a sixth swarm (`record_swarm_mode`), since 0.6.0
+    messages.json.xz  what the daemons received from each other (`message_tap`)
+    stack/          the last three for a second swarm (`record_stack`)
+    data/           the same for a third swarm (`record_data`)
+    projects/       the same for a fourth swarm (`record_projects`)
+    plain/          the same for a fifth swarm (`record_plain`)
+    swarm_mode/     state and answers of a sixth swarm (`record_swarm_mode`)
 
 Three hosts with real engines run the commit's own code.  The swarm has two managers and a worker,
 labels, networks, services of both modes with several versions of their specs, one without replicas,
-tasks that ended, published ports, a snapshot and a journal that goes on behind it.  Recordings from
-level 7 on also have a paused update, completed jobs, and what that level added (`record_services`).
+tasks that ended, published ports, a snapshot and a journal that goes on behind it.  It also has a
+paused update and completed jobs (`record_services`).  The version must be 0.6.0 or later.
 Its keys, certificates and tokens were made for this and are of no use anywhere else.
 
 Needs root and `make test-tools`, as the tests beside it do; `git` knows the commit.
@@ -33,10 +33,9 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from swarmd.cli.commands.swarm_mode._record import FOLDER as TAKE_OVER_FOLDER
-from swarmd.model.features import MIRROR_LEVEL, PAYLOADS_LEVEL, PROTECTION_LEVEL, SLOT_VOLUMES_LEVEL
 from tests.real import message_tap, record_data, record_plain, record_projects, record_swarm_mode
 from tests.real.record_services import use_services
-from tests.real.record_stack import level_of, use_stack
+from tests.real.record_stack import use_stack
 from tests.real.swarm import RealSwarm
 from tests.real.versions import (
     FIXTURES,
@@ -83,39 +82,33 @@ def main() -> None:
 
 def _record_swarms(folder: Path, scratch: Path) -> None:
     code = unpacked(folder / SOURCE, scratch / "code")
-    if _has_messages(code):
-        message_tap.install(code)
+    message_tap.install(code)
 
-    def lacks(part: str, level: int) -> bool:
-        return level_of(code) >= level and not (folder / part / SAID).exists()
+    def lacks(part: str) -> bool:
+        return not (folder / part / SAID).exists()
 
-    if lacks("", 1):
+    if lacks(""):
         with _hosts(code, 3) as swarm:
             swarm.form(managers=2)
-            use_services(swarm, level_of(code))
+            use_services(swarm)
             _save(swarm, _TARGETS, folder)
-    if lacks(WITH_STACK, PAYLOADS_LEVEL):
+    if lacks(WITH_STACK):
         with _hosts(code, 1) as swarm:
             _save(swarm, use_stack(swarm, code), folder / WITH_STACK)
-    if lacks(WITH_DATA, MIRROR_LEVEL):
+    if lacks(WITH_DATA):
         with _hosts(code, 3) as swarm, record_data.use_data(swarm, scratch):
             _save(swarm, record_data.TARGETS, folder / WITH_DATA)
-    if lacks(WITH_PROJECTS, PROTECTION_LEVEL):
+    if lacks(WITH_PROJECTS):
         with _hosts(code, 3) as swarm:
             record_projects.use_projects(swarm, scratch / "projects", _ENGINE)
             _save(swarm, record_projects.TARGETS, folder / WITH_PROJECTS, {"manager": 1})
-    if lacks(WITH_PLAIN, SLOT_VOLUMES_LEVEL):
+    if lacks(WITH_PLAIN):
         with _hosts(code, 3) as swarm:
             record_plain.use_plain(swarm, scratch / "plain", _ENGINE)
             _save(swarm, record_plain.TARGETS, folder / WITH_PLAIN, {"manager": 1})
-    if lacks(WITH_SWARM_MODE, SLOT_VOLUMES_LEVEL):
+    if lacks(WITH_SWARM_MODE):
         package = _build_package(folder, scratch / "package")
         _record_swarm_mode(package, scratch / "debian", folder / WITH_SWARM_MODE)
-
-
-def _has_messages(code: Path) -> bool:
-    """Whether the version is 0.6.0 or later, whose modules the tap knows."""
-    return level_of(code) >= SLOT_VOLUMES_LEVEL
 
 
 def _build_package(folder: Path, source: Path) -> Path:
@@ -168,9 +161,7 @@ def _save(
         if number in swarm.numbers
     }
     _write(said, states, folder)
-    code = swarm.daemons[1].source
-    if _has_messages(code):
-        message_tap.save(code, folder / MESSAGES)
+    message_tap.save(swarm.daemons[1].source, folder / MESSAGES)
 
 
 def _write(said: Mapping[str, object], states: Mapping[str, Path], folder: Path) -> None:

@@ -3,7 +3,6 @@
 import subprocess
 import sys
 
-from swarmd.model import features
 from tests.real.swarm import COMMAND_S, SLEEP, RealSwarm
 
 _CREATE = ("service", "create", "--detach", "--name")
@@ -11,8 +10,8 @@ _UPDATE = ("service", "update", "--detach")
 _JOB = ("--mode", "replicated-job")
 
 
-def use_services(swarm: RealSwarm, level: int) -> None:
-    """Use those features that a version of this level has."""
+def use_services(swarm: RealSwarm) -> None:
+    """Create services and networks of every kind."""
     docker = swarm.docker
     swarm.eventually("two vote", lambda: "Reachable" in docker(1, "node", "ls"))
     docker(1, "node", "update", "--label-add", "disk=ssd", swarm.host(3))
@@ -26,12 +25,9 @@ def use_services(swarm: RealSwarm, level: int) -> None:
     limits = ("--limit-memory", "64M", "--reserve-cpu", "0.1", "--stop-grace-period", "3s")
     docker(1, *_CREATE, "each", "--mode", "global", *limits, *SLEEP)
     docker(1, *_CREATE, "once", "--restart-condition", "none", "busybox", "false")
-    if level >= features.JOBS_LEVEL:
-        _complete(swarm, "done")
-    if level >= features.SEGMENTS_LEVEL:
-        _use_level_7(swarm)
-    if level >= features.SLOT_VOLUMES_LEVEL:
-        _change_leaders(swarm)
+    _complete(swarm, "done")
+    _use_segments_and_schedules(swarm)
+    _change_leaders(swarm)
     _take_snapshot(swarm)
     docker(1, *_CREATE, "back", "--network", "back", *SLEEP)
     swarm.settled("back", 1)
@@ -68,7 +64,7 @@ def _pause(swarm: RealSwarm) -> None:
     swarm.eventually("it is ready", lambda: "Ready" in _states(swarm, "paused"))
 
 
-def _use_level_7(swarm: RealSwarm) -> None:
+def _use_segments_and_schedules(swarm: RealSwarm) -> None:
     """Segments, a virtual IPv6 address, a port map, counted connections, changed schedules."""
     subnets = ("--subnet=10.1.81.0/28", "--subnet=172.30.81.0/28", "--ipv6")
     swarm.docker(1, "network", "create", "--driver", "overlay", *subnets, "wide")

@@ -5,18 +5,10 @@ The first deployment ends up in the snapshot, the second in the journal.
 """
 
 import os
-import re
 import subprocess
 import sys
 from pathlib import Path
 
-from swarmd.model.features import (
-    LOCK_LEVEL,
-    OPERATIONS_LEVEL,
-    STACKS_LEVEL,
-    TERMINALS_LEVEL,
-    USER_VERSIONS_LEVEL,
-)
 from tests.real.registry import PASSWORD, USER, registry
 from tests.real.swarm import COMMAND_S, SLEEP, RealSwarm
 from tools.lab.unix_http import call
@@ -50,12 +42,6 @@ def data_of(name: str) -> bytes:
     return f"data of {name}".encode()
 
 
-def level_of(code: Path) -> int:
-    """The feature level of the package in this folder."""
-    (level,) = re.findall(r"\nFEATURE_LEVEL = (\d+)", (code / "swarmd/store/entry.py").read_text())
-    return int(level)
-
-
 def take_snapshot(swarm: RealSwarm) -> None:
     """What follows is in the journal behind it."""
     swarm.docker(1, "swarm", "update", "--snapshot-interval", "10")
@@ -67,13 +53,11 @@ def take_snapshot(swarm: RealSwarm) -> None:
 
 
 def use_stack(swarm: RealSwarm, code: Path) -> list[str]:
-    """Use those features that the version has.  Returns the API paths that show the result."""
+    """Use the features, and return the API paths that show the result."""
     targets = [*_TARGETS]
-    level = level_of(code)
     swarm.form(managers=1)
-    if level >= LOCK_LEVEL:
-        swarm.docker(1, "swarm", "update", "--autolock")
-        targets.append("swarm/unlockkey")
+    swarm.docker(1, "swarm", "update", "--autolock")
+    targets.append("swarm/unlockkey")
     _deploy(swarm, code, 1)
     swarm.docker(1, "secret", "create", "removed", str(code / "stack.yml"))
     take_snapshot(swarm)
@@ -83,24 +67,18 @@ def use_stack(swarm: RealSwarm, code: Path) -> list[str]:
         "the update completes",
         lambda: '"State": "completed"' in swarm.docker(1, "service", "inspect", "shop_web"),
     )
-    if level >= STACKS_LEVEL:
-        _cli(swarm, code, "user", "create", "--password-stdin", "ada", stdin=b"only for this test")
-        targets += _STACK_TARGETS
-    if level >= USER_VERSIONS_LEVEL:
-        _cli(swarm, code, "user", "update", "--role", "operate", "ada")
-    if level >= TERMINALS_LEVEL:
-        (task,) = swarm.settled("shop_web", 1)
-        terminal = f"/swarmd/tasks/{task.task_id}/terminal"
-        assert (
-            call(swarm.daemons[1].socket_path, "POST", terminal, longest_s=COMMAND_S).status == 204
-        )
-    if level >= OPERATIONS_LEVEL:
-        _use_level_8(swarm, code)
-        targets += [f"swarmd/{kind}" for kind in ("quotas", "tokens", "logins", "operations")]
+    _cli(swarm, code, "user", "create", "--password-stdin", "ada", stdin=b"only for this test")
+    targets += _STACK_TARGETS
+    _cli(swarm, code, "user", "update", "--role", "operate", "ada")
+    (task,) = swarm.settled("shop_web", 1)
+    terminal = f"/swarmd/tasks/{task.task_id}/terminal"
+    assert call(swarm.daemons[1].socket_path, "POST", terminal, longest_s=COMMAND_S).status == 204
+    _use_access_and_backups(swarm, code)
+    targets += [f"swarmd/{kind}" for kind in ("quotas", "tokens", "logins", "operations")]
     return targets
 
 
-def _use_level_8(swarm: RealSwarm, code: Path) -> None:
+def _use_access_and_backups(swarm: RealSwarm, code: Path) -> None:
     """A quota, a token, a login, a receiver, and a routed slot that was backed up and restored."""
 
     def run(command: str, *argv: str, stdin: bytes = b"") -> None:

@@ -5,10 +5,8 @@ import tarfile
 from pathlib import Path
 
 FIXTURES = Path(__file__).parents[1] / "fixtures"
-#: The first version whose state and nodes every later one takes over.
+#: The first version, whose state every later one opens.
 FIRST = FIXTURES / "435c6bd"
-#: The last version of feature level 5.
-PREVIOUS = FIXTURES / "8c0fe60"
 #: Version 0.2.0.
 LEVEL_7 = FIXTURES / "2a29bf8"
 #: Version 0.3.0.
@@ -39,15 +37,16 @@ WITH_PLAIN = "plain"
 WITH_SWARM_MODE = "swarm_mode"
 
 
-def upgraded_from() -> list[Path]:
-    """The versions that $SWARMD_TEST_FROM names: a recorded commit, or `all`; or else one of each release."""
+def upgraded_at_once() -> list[Path]:
+    """The versions before the latest that $SWARMD_TEST_FROM names: a commit, or `all`; or else two."""
     name = os.environ.get("SWARMD_TEST_FROM")
     if name is None:
-        return [FIRST, LEVEL_7, LEVEL_8, LEVEL_9, LEVEL_10, LATEST]
-    chosen = [folder for folder in RECORDED if name in (folder.name, "all")]
+        return [FIRST, LEVEL_10]
+    earlier = [folder for folder in RECORDED if folder != LATEST]
+    chosen = [folder for folder in earlier if name in (folder.name, "all")]
     if not chosen:
-        names = ", ".join(folder.name for folder in RECORDED)
-        raise ValueError(f"SWARMD_TEST_FROM={name} is not a recorded version: use {names} or all")
+        names = ", ".join(folder.name for folder in earlier)
+        raise ValueError(f"SWARMD_TEST_FROM={name} is no earlier version: use {names} or all")
     return chosen
 
 

@@ -127,6 +127,7 @@ def found(
         availability=founding.availability,
         lock=cluster.lock,
         begun_at=cluster.begun_at,
+        swarm_level=cluster.feature_level,
     )
     return identity, cluster
 

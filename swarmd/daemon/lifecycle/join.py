@@ -33,8 +33,10 @@ from swarmd.peers.addresses import Addresses, manager_address
 from swarmd.peers.identity import RAFT_KEY_BYTES, Identity
 from swarmd.peers.pool import ConnectionPool
 from swarmd.peers.sealed_keys import save
+from swarmd.peers.versions import check_manager
 from swarmd.ports import Address, Credentials, Peer
 from swarmd.ports.bundle import Ports
+from swarmd.store.entry import FEATURE_LEVEL
 from swarmd.wire.packed import pack, unpack
 from swarmd.wire.swarm import JoinRequest
 
@@ -128,6 +130,7 @@ async def join(joining: Joining, ports: Ports) -> Identity:
         request=request,
         availability=joining.availability,
         data_path_address=joining.data_path_address,
+        feature_level=FEATURE_LEVEL,
     )
     give_up_at = ports.clock.monotonic() + JOIN_CALL_S
     while True:
@@ -153,6 +156,7 @@ async def _request_admission(
     root = answer.decode("ascii", "replace")
     check_root(token, root)
     verified = _links_to_manager(root, ports)
+    await check_manager(verified, address)
 
     async def ask(call: JoinCall) -> Issued:
         answer = await verified.call_once(
@@ -211,6 +215,7 @@ def _build_identity(joining: Joining, issued: Issued, key: str, ports: Ports) ->
         managers=issued.managers,
         gossip_keys=issued.gossip_keys,
         begun_at=issued.begun_at,
+        swarm_level=issued.swarm_level,
         raft_key=ports.random.token(RAFT_KEY_BYTES),
         lock=issued.lock,
         availability=joining.availability,

@@ -1,13 +1,13 @@
-"""Hosts that run an earlier version are upgraded one after another, under a service that runs on."""
+"""Hosts that run the latest release are upgraded one after another, under a service that runs on."""
 
 import compileall
 import subprocess
 import sys
 import threading
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
-from functools import cache, partial
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -15,65 +15,29 @@ import pytest
 from swarmd import __version__
 from tests.real import steady
 from tests.real.neighbours import Neighbours, without_default_routes
-from tests.real.record_stack import level_of
 from tests.real.swarm import SLEEP, WEB, DockerError, RealSwarm
-from tests.real.upgrading import list_versions
-from tests.real.versions import (
-    FIRST,
-    LATEST,
-    LEVEL_8,
-    LEVEL_9,
-    LEVEL_10,
-    PREVIOUS,
-    SOURCE,
-    unpacked,
-    upgraded_from,
-)
+from tests.real.upgrading import install, list_versions
+from tests.real.versions import LATEST, SOURCE, unpacked
 
 pytestmark = pytest.mark.real
 
 CREATE = ("service", "create", "--detach", "--name")
 SERVE = ("busybox", "sh", "-c", WEB)
 ECHO_AND_SERVE = ("busybox", "sh", "-c", f"nc -ll -p 81 -e cat & {WEB}")
-TOO_OLD = "swarmd too old on 1 node"
-#: A step back to this level, or below, needs the commands of the manual.
-LEVEL_OF_0_4 = 9
-VERSIONS = [
-    pytest.param(folder, id=folder.name, marks=[pytest.mark.upgrade] if folder == LATEST else [])
-    for folder in upgraded_from()
-]
-STACK = """
-services:
-  web:
-    image: busybox
-    command: sleep 3600
-    init: true
-    ports: ["8081:80"]
-    deploy:
-      replicas: {replicas}
-"""
 
 
 @pytest.fixture(scope="module")
-def code_of(tmp_path_factory: pytest.TempPathFactory) -> Callable[[Path], Path]:
-    """A version's package, compiled once and not by each daemon."""
-
-    @cache
-    def code(version: Path) -> Path:
-        folder = unpacked(version / SOURCE, tmp_path_factory.mktemp(version.name))
-        assert compileall.compile_dir(folder, quiet=1)
-        return folder
-
-    return code
+def code(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """The release's package, compiled once and not by each daemon."""
+    folder = unpacked(LATEST / SOURCE, tmp_path_factory.mktemp("release"))
+    assert compileall.compile_dir(folder, quiet=1)
+    return folder
 
 
 @pytest.fixture
-def swarm(
-    hosts: RealSwarm, request: pytest.FixtureRequest, code_of: Callable[[Path], Path]
-) -> Iterator[RealSwarm]:
-    """Two managers and a worker of the first version, or of the one that the test names."""
+def swarm(hosts: RealSwarm, code: Path) -> Iterator[RealSwarm]:
+    """Two managers and a worker of the release."""
     hosts.reset()
-    code = code_of(getattr(request, "param", FIRST))
     for daemon in hosts.daemons.values():
         daemon.source = code
     hosts.form(managers=2)
@@ -107,7 +71,7 @@ def test_hosts_are_upgraded_one_after_another_and_no_container_notices(
     )
 
 
-@pytest.mark.parametrize("swarm", VERSIONS, indirect=True)
+@pytest.mark.upgrade
 def test_no_request_is_lost_in_an_upgrade_with_a_step_back(swarm: RealSwarm) -> None:
     old = swarm.daemons[1].source
     swarm.docker(1, "network", "create", "--driver", "overlay", steady.NETWORK)
@@ -124,7 +88,6 @@ def test_no_request_is_lost_in_an_upgrade_with_a_step_back(swarm: RealSwarm) -> 
     assert swarm.settled(steady.SERVICE, 3) == before
 
 
-@pytest.mark.parametrize("swarm", [LATEST], indirect=True, ids=lambda folder: folder.name)
 def test_an_upgraded_node_isolates_tasks_and_marks_visitors_beside_older_ones(
     swarm: RealSwarm,
 ) -> None:
@@ -155,12 +118,7 @@ def test_an_upgraded_node_isolates_tasks_and_marks_visitors_beside_older_ones(
         assert not is_warned()
 
 
-@pytest.mark.parametrize(
-    "swarm",
-    [LEVEL_8, LEVEL_9, LEVEL_10, pytest.param(LATEST, marks=pytest.mark.upgrade)],
-    indirect=True,
-    ids=lambda folder: folder.name,
-)
+@pytest.mark.upgrade
 def test_data_moves_between_versions_and_a_backup_of_the_release_is_restored(
     swarm: RealSwarm, tmp_path: Path
 ) -> None:
@@ -219,138 +177,18 @@ def _under_load(swarm: RealSwarm) -> Iterator[None]:
         asking.result()
 
 
-def test_what_a_later_version_brought_waits_for_the_nodes_that_know_it(
-    swarm: RealSwarm, tmp_path: Path
-) -> None:
-    for number in (2, 1):
-        _upgrade(swarm, number)
-    content = tmp_path / "site"
-    content.write_text("hello")
-    argv = ("config", "create", "site", str(content))
-    swarm.awaited("all managers know configs", partial(swarm.docker, 1, *argv))
-    swarm.docker(1, *CREATE, "reader", "--mode", "global", "--config", "site", *SLEEP)
-    assert {task.place for task in swarm.settled("reader", 2)} == {1, 2}
-    form = ("--format", "{{.Error}}")
-    assert TOO_OLD in swarm.docker(1, "service", "ps", "--no-trunc", *form, "reader")
-    unlisted = f"The volumes of {swarm.host(3)} are not listed: its swarmd is too old"
-    assert unlisted in _swarmd(swarm, 1, "volume", "ls", "--no-size")
-    # A swarm of the first version gets locks with its managers, and another root with its last node.
-    assert "SWMKEY-1-" in swarm.docker(1, "swarm", "update", "--autolock")
-    rotate = ("swarm", "ca", "--rotate", "--quiet")
-    with pytest.raises(DockerError, match=f"too old for another root.*: {swarm.host(3)}\\."):
-        swarm.docker(1, *rotate)
-    _upgrade(swarm, 3)
-    assert {task.place for task in swarm.settled("reader", 3)} == {1, 2, 3}
-    old = swarm.docker(1, "swarm", "ca")
-    swarm.awaited("all nodes know rotations", partial(swarm.docker, 1, *rotate))
-    assert swarm.docker(1, "swarm", "ca") != old
-
-
-@pytest.mark.parametrize("swarm", [PREVIOUS], indirect=True, ids=["level 5"])
-def test_hosts_can_be_downgraded_until_the_last_manager_is_upgraded(
-    swarm: RealSwarm, tmp_path: Path
-) -> None:
-    old = swarm.daemons[1].source
-    file = tmp_path / "stack.yml"
-    swarm.docker(1, "swarm", "update", "--snapshot-interval", "10")
-    swarm.docker(1, *CREATE, "kept", "--replicas", "3", "--publish", "8080:80", *SERVE)
-    before = swarm.settled("kept", 3)
-    started = swarm.containers("kept")
-
-    def deploy(*, leader: int, replicas: int) -> None:
-        """With today's CLI, through the follower."""
-        swarm.awaited("it leads", partial(_lead, swarm, leader))
-        file.write_text(STACK.format(replicas=replicas))
-        argv = ("--resolve-image=never", "-c", str(file), "shop")
-        assert "shop_web" in _swarmd(swarm, 3 - leader, "stack", "plan", *argv, status=2)
-        assert "not saved" not in _swarmd(swarm, 3 - leader, "stack", "deploy", *argv)
-        swarm.settled("shop_web", replicas)
-        assert (swarm.settled("kept", 3), swarm.containers("kept")) == (before, started)
-        assert all(swarm.answers(1, swarm.ip(number), 8080) for number in swarm.numbers)
-
-    for number in (3, 2):
-        _upgrade(swarm, number)
-    deploy(leader=1, replicas=1)
-    assert "upgrade" in _swarmd(swarm, 2, "history", status=1)
-    search = ("service", "logs", "--grep=x", "kept")
-    assert "--grep needs swarmd 0.3" in _swarmd(swarm, 2, *search, status=1)
-    deploy(leader=2, replicas=3)
-    assert "runs an older swarmd" in _swarmd(swarm, 2, *search, status=1)
-    _swarmd(swarm, 2, "service", "logs", "--since=1h", "kept")
-    assert "Upgrade" in _swarmd(swarm, 2, "history", status=1)
-    for number in (2, 3):
-        _upgrade(swarm, number, to=old)
-    deploy(leader=2, replicas=2)
-    for number in (2, 1):
-        _upgrade(swarm, number)
-    swarm.awaited("the level rises", partial(_swarmd, swarm, 1, "history"))
-    deploy(leader=1, replicas=4)
-    assert "shop_web" in _swarmd(swarm, 2, "history")
-
-
-@pytest.mark.parametrize("swarm", [PREVIOUS], indirect=True, ids=["level 5"])
-def test_no_older_node_ignores_a_ports_address_a_route_a_probe_or_a_canary(
-    swarm: RealSwarm,
-) -> None:
-    mesh = (*CREATE, "mesh", "--replicas=3", "-p", "127.0.0.1:8080:80", *SERVE)
-    too_old = f"too old for ports with an address: {swarm.host(1)}."
-    assert "cannot limit a port" in _swarmd(swarm, 1, *mesh, status=1)
-    newer = ("--route=shop.test:80", "--ready=tcp://:80", "--canary=10%")
-    commands = [(*CREATE, "newer", flag, *SERVE) for flag in newer]
-    assert all("has no routes" in _swarmd(swarm, 1, *one, status=1) for one in commands)
-    _upgrade(swarm, 2)
-    swarm.awaited("it leads", partial(_lead, swarm, 1))
-    assert all("too old for routes" in _swarmd(swarm, 2, *one, status=1) for one in commands)
-    for leader in (1, 2):
-        swarm.awaited("it leads", partial(_lead, swarm, leader))
-        # The second is named too, until the leader has recorded its upgrade.
-        swarm.eventually(
-            "the first is named", lambda: too_old in _swarmd(swarm, 2, *mesh, status=1)
-        )
-    _upgrade(swarm, 1)
-    swarm.awaited("the level rises", partial(_swarmd, swarm, 1, *mesh))
-    host = "mode=host,host_ip=127.0.0.1,published=8081,target=80"
-    _swarmd(swarm, 1, *CREATE, "host", "--mode=global", "-p", host, *SERVE)
-    swarm.docker(1, *CREATE, "open", "-p", "8082:80", *SERVE)
-    assert {task.place for task in swarm.settled("host", 2)} == {1, 2}
-    swarm.settled("mesh", 3)
-    for number, port in ((1, 8080), (1, 8081), (3, 8082)):
-        swarm.eventually("it answers", partial(swarm.answers, number, "127.0.0.1", port))
-    for port in (8080, 8081):
-        assert not any(swarm.answers(4, swarm.ip(number), port) for number in swarm.numbers)
-        assert not swarm.answers(3, "127.0.0.1", port)
-    _upgrade(swarm, 3)
-    for port in (8080, 8081):
-        swarm.eventually("it answers", partial(swarm.answers, 3, "127.0.0.1", port))
-
-
-def _lead(swarm: RealSwarm, number: int) -> int:
-    if swarm.leader(number) != number:
-        _swarmd(swarm, number, "swarm", "transfer-leadership", swarm.host(number))
-    return number
-
-
-def _swarmd(swarm: RealSwarm, number: int, *argv: str, status: int = 0) -> str:
+def _swarmd(swarm: RealSwarm, number: int, *argv: str) -> str:
     command = [sys.executable, "-m", "swarmd", "-H", swarm.daemons[number].url, *argv]
     done = subprocess.run(command, capture_output=True, text=True, timeout=90, check=False)
-    if done.returncode != status:
+    if done.returncode:
         raise DockerError(done.stdout + done.stderr)
     return done.stdout + done.stderr
 
 
 def _upgrade(swarm: RealSwarm, number: int, to: Path | None = None) -> None:
     """Install today's version or the one in `to`, as a package manager does it."""
-    swarm.daemons[number].end()
-    if to is not None and level_of(to) <= LEVEL_OF_0_4:
-        swarm.lab.run(swarm.host(number), ["sh", "-ec", _step_back()])
-    swarm.daemons[number].source = to
+    install(swarm, number, to)
     swarm.start(number)
-
-
-def _step_back() -> str:
-    """The commands that the manual asks for."""
-    manual = (Path(__file__).parents[3] / "docs/reference/upgrading.md").read_text()
-    return manual.partition("**To 0.4.0 or earlier**")[2].split("\n\n")[1]
 
 
 def _create(swarm: RealSwarm, number: int, name: str) -> str:

@@ -4,10 +4,10 @@ import compileall
 
 import pytest
 
-from tests.real.pools import cleaning_pools
+from tests.real.pools import await_copies, cleaning_pools
 from tests.real.record_data import NEW_HOME, OLD_HOME, DataSwarm, use_data
-from tests.real.upgrading import upgrade_with_mirrors
-from tests.real.versions import LATEST, LEVEL_9, LEVEL_10, SOURCE, unpacked
+from tests.real.upgrading import upgrade_at_once, upgrade_with_mirrors
+from tests.real.versions import LATEST, LEVEL_9, SOURCE, unpacked
 
 pytestmark = [pytest.mark.real, pytest.mark.timeout(900)]
 
@@ -28,7 +28,7 @@ def describe(user: DataSwarm):
 
 @pytest.mark.parametrize(
     "version",
-    [LEVEL_9, LEVEL_10, pytest.param(LATEST, marks=pytest.mark.upgrade)],
+    [LEVEL_9, pytest.param(LATEST, marks=pytest.mark.upgrade)],
     ids=lambda folder: folder.name,
 )
 def test_all_of_it_goes_on(hosts, tmp_path, version):
@@ -40,7 +40,11 @@ def test_all_of_it_goes_on(hosts, tmp_path, version):
     with cleaning_pools(hosts), use_data(hosts, tmp_path) as user:
         before = describe(user)
         assert len(before[2]) == 1
-        upgrade_with_mirrors(hosts, (NEW_HOME, OLD_HOME, 1))
+        if version == LATEST:
+            upgrade_with_mirrors(hosts, (NEW_HOME, OLD_HOME, 1))
+        else:
+            upgrade_at_once(hosts)
+            await_copies(hosts, 1)
         assert describe(user) == before
 
         archive = tmp_path / "lost.tar"

@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.real.swarm import RealSwarm
+from tests.real.upgrading import upgrade_at_once
 from tests.real.versions import LEVEL_8, SOURCE, unpacked
 
 pytestmark = pytest.mark.real
@@ -81,29 +82,17 @@ def test_anonymous_volumes_are_kept_with_their_last_write(swarm: RealSwarm, tmp_
             for task in swarm.settled(f"old_{service}", count)
         }
 
-    def upgrade(number: int) -> None:
-        swarm.daemons[number].end()
-        swarm.daemons[number].source = None
-        swarm.start(number)
-
-        def is_back() -> bool:
-            versions = swarm.daemons[1].get("/swarmd/versions")
-            levels = [found["FeatureLevel"] for found in (versions, *versions["Nodes"].values())]
-            is_listed = not swarm.daemons[1].get("/swarmd/volumes")["Missing"]
-            return is_listed and sum(level > 8 for level in levels) == number + 1
-
-        swarm.eventually("the new version counts", is_back)
-
     assert "old_db has a volume without a name" in up("one")
     look = "cat /uploads/* /written/*; stat -c %u:%a /uploads"
     write = "hostname | tee /uploads/a > /written/b; chown 33 /uploads; chmod 750 /uploads"
     files = run_in_tasks("web", 2, f"{write}; {look}")
     assert len(files) == 2
 
-    upgrade(1)
+    upgrade_at_once(swarm, (1, 2))
+    swarm.eventually(
+        "all list volumes", lambda: not swarm.daemons[1].get("/swarmd/volumes")["Missing"]
+    )
     (project / "Dockerfile").write_text("FROM busybox\nVOLUME /uploads /added\n")
-    assert f"upgrade swarmd on {swarm.host(2)}" in up("two", status=1)
-    upgrade(2)
     plan = up("two", "--dry-run", status=2)
     assert plan.count("with its files") == 5, plan
     assert "becomes old_at.web.uploads..2" in plan

@@ -7,7 +7,7 @@ import pytest
 from tests.real.pools import await_copies, cleaning_pools
 from tests.real.record_projects import Projects, use_projects
 from tests.real.upgrading import upgrade_with_mirrors
-from tests.real.versions import LATEST, LEVEL_10, SOURCE, unpacked
+from tests.real.versions import LATEST, SOURCE, unpacked
 
 pytestmark = [pytest.mark.real, pytest.mark.timeout(900)]
 
@@ -66,14 +66,10 @@ def fail_over(user: Projects) -> None:
     assert rows.split() == ["1", "first", "third"]
 
 
-@pytest.mark.parametrize(
-    "version",
-    [LEVEL_10, pytest.param(LATEST, marks=pytest.mark.upgrade)],
-    ids=lambda folder: folder.name,
-)
-def test_all_of_it_goes_on(hosts, tmp_path, engine_bin, version):
+@pytest.mark.upgrade
+def test_all_of_it_goes_on(hosts, tmp_path, engine_bin):
     hosts.reset()
-    code = unpacked(version / SOURCE, tmp_path / "release")
+    code = unpacked(LATEST / SOURCE, tmp_path / "release")
     assert compileall.compile_dir(code, quiet=1)
     for daemon in hosts.daemons.values():
         daemon.source = code

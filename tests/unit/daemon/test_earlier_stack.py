@@ -16,7 +16,6 @@ from swarmd.dispatcher.swarm_logins import account_of
 from swarmd.errors import WrongKeyError
 from swarmd.health.notify.addresses import address_of
 from swarmd.linux.disk import FileDisk
-from swarmd.model.features import LOCK_LEVEL, OPERATIONS_LEVEL
 from swarmd.model.payload import payload_ids, unseal
 from swarmd.peers.sealed_keys import opened
 from tests.real.record_stack import RECEIVER, data_of
@@ -36,6 +35,10 @@ from tests.real.versions import (
 )
 from tests.unit.api.fake_cluster import Api, request
 from tests.unit.daemon.helpers.earlier_state import Json, Reopened, changed, identity_on, replayed
+
+#: The levels from which a recording has a locked manager, and a backup.
+LOCK_LEVEL = 3
+OPERATIONS_LEVEL = 8
 
 
 class Manager(NamedTuple):

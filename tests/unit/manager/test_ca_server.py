@@ -25,7 +25,7 @@ from swarmd.model.ids import RequestID
 from swarmd.model.node import Availability, Role
 from swarmd.model.spec import SECOND
 from swarmd.ports import Peer, Timestamp
-from swarmd.store.entry import Change, PutCluster, PutNode
+from swarmd.store.entry import FEATURE_LEVEL, Change, PutCluster, PutNode
 from swarmd.store.sequencer import Write
 from swarmd.store.view import View
 from swarmd.wire.packed import pack, unpack
@@ -56,7 +56,12 @@ class Desk:
         self.is_decided = asyncio.Event()
 
     async def join(self, token: str, request: str) -> Issued:
-        call = JoinCall(token=token, request=request, availability=Availability.DRAIN)
+        call = JoinCall(
+            token=token,
+            request=request,
+            availability=Availability.DRAIN,
+            feature_level=FEATURE_LEVEL,
+        )
         return unpack(await self.authority.join(NOBODY, pack(call)), Issued)
 
     async def renew(self, node_id: str) -> Issued:
@@ -260,7 +265,7 @@ def test_a_follower_passes_a_join_on_and_renews_nothing(scene: Scene) -> None:
 
         store = ca.authority._store
         follower = Authority(store, ca.crypto, ca.authority._signer, to_leader, lambda: False)
-        call = pack(JoinCall(token="token", request="request"))
+        call = pack(JoinCall(token="token", request="request", feature_level=FEATURE_LEVEL))
         assert await follower.join(NOBODY, call) == b"its answer"
         assert asked == [("ca.join", call)]
         with pytest.raises(UnavailableError):

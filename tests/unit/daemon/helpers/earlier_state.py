@@ -12,10 +12,12 @@ import pytest
 
 from swarmd.api import routes
 from swarmd.ca.crypto import X509Crypto
+from swarmd.ca.locks import parse_unlock_key
 from swarmd.linux.clock import SystemClock, SystemRandom
 from swarmd.linux.disk import FileDisk
 from swarmd.model.ids import NodeID
 from swarmd.peers.identity import Identity, load
+from swarmd.peers.sealed_keys import opened
 from swarmd.ports import CertificateFacts
 from swarmd.raft.core import Core, CoreHooks
 from swarmd.raft.interface import RaftConfig, RaftID
@@ -56,13 +58,17 @@ class Recording:
     """A recorded swarm: its hosts' disks, what its API said, and today's API on its records."""
 
     def __init__(
-        self, folder: Path, disks: Mapping[str, FileDisk], said: Json, voters: int
+        self, folder: Path, disks: Mapping[str, FileDisk], said: Json, voters: int | None
     ) -> None:
         self.folder = folder
         self.disks = disks
         self.said = said
         manager = disks["manager"]
-        store = asyncio.run(replayed(manager, identity_on(manager), voters=voters))
+        identity = identity_on(manager)
+        if identity.is_locked:
+            key = parse_unlock_key(said["swarm/unlockkey"]["UnlockKey"])
+            identity = opened(identity, key, X509Crypto())
+        store = asyncio.run(replayed(manager, identity, voters=voters))
         self.api = Api(Reopened(store.glance(), said))
         self.api.cluster.now = self.api.cluster.view().time
         self.view = self.api.cluster.view()
@@ -85,7 +91,7 @@ class Recording:
 
 @contextlib.contextmanager
 def open_recording(
-    recorded: Path, folders: pytest.TempPathFactory, *, voters: int
+    recorded: Path, folders: pytest.TempPathFactory, *, voters: int | None = None
 ) -> Iterator[Recording]:
     folder = unpacked(recorded / STATE, folders.mktemp("state"))
     with contextlib.ExitStack() as stack:
@@ -103,7 +109,7 @@ def identity_on(disk: FileDisk) -> Identity:
     return identity
 
 
-async def replayed(disk: FileDisk, identity: Identity, *, voters: int) -> Store:
+async def replayed(disk: FileDisk, identity: Identity, *, voters: int | None) -> Store:
     """Snapshot and journal, as a member that starts reads them; all of it was acknowledged."""
     clock = SystemClock()
     config = RaftConfig()
@@ -119,7 +125,7 @@ async def replayed(disk: FileDisk, identity: Identity, *, voters: int) -> Store:
     for command, index, _ in log.entries:
         if index > stored.head.index:
             assert isinstance(core.apply(index, command), bytes)
-    assert len(core.configuration.voters) == voters
+    assert voters in (None, len(core.configuration.voters))
     await storage.close()
     return store
 

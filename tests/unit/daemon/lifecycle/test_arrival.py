@@ -13,6 +13,7 @@ from swarmd.model.node import Role
 from swarmd.ports import Peer
 from swarmd.sim.workloads.client import answer
 from swarmd.sim.workloads.payloads import data_of
+from swarmd.store.entry import FEATURE_LEVEL
 from swarmd.wire.arrival import ArrivingService
 from swarmd.wire.packed import pack, unpack
 from tests.unit.daemon.helpers.arrival import (
@@ -57,7 +58,7 @@ def make_request(host):
 
 
 async def ask_to_join(host, token, request):
-    call = JoinCall(token=token, request=request)
+    call = JoinCall(token=token, request=request, feature_level=FEATURE_LEVEL)
     return unpack(
         await host.manager.manager.authority.join(Peer(host="10.77.0.99"), pack(call)), Issued
     )
