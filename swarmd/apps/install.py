@@ -36,7 +36,7 @@ from swarmd.deploy.messages import Messages
 from swarmd.deploy.pipeline import ProjectPlan, plan_project
 from swarmd.deploy.project import Project
 from swarmd.deploy.request import Request
-from swarmd.deploy.revision import Deployment, has_safeguards, terms_of
+from swarmd.deploy.revision import Deployment, terms_of
 from swarmd.deploy.ship.copies import PendingCopies
 from swarmd.errors import InvalidArgumentError, NotPermittedError, PreconditionError
 from swarmd.lib.advice import NextStep
@@ -325,8 +325,6 @@ def plan_app(
         plan = plan_project(client, project, request, warn)
         plan = plan.with_specs(lambda specs: _complete_specs(specs, app))
         outcome = plan.preview(warn).outcome(needs_of=stack)
-        if outcome.get("Needs") is None:
-            raise PreconditionError("the leader is too old to check an app: upgrade all managers")
         yield AppPlan(
             app=app,
             project=plan,
@@ -345,8 +343,6 @@ def _check_stack(client: Client, app: App, old: Record | None, *, is_deployed: b
         raise PreconditionError(f"the stack {stack} exists").with_steps(*steps)
     if old and old.template != app.record.template:
         raise PreconditionError(f"{stack} has the data of another app: choose another --name")
-    if not has_safeguards(client):
-        raise PreconditionError("apps need swarmd 0.4: upgrade all managers")
     if stack in fetch_expiries(client):
         raise PreconditionError(f"the stack {stack} has a TTL, and an app cannot").with_steps(
             NextStep("choose another --name"),

@@ -2,7 +2,7 @@
 
 The leader decides whether the service has converged (`stacks.convergence`), and its answer is
 called the *verdict* here.  `format.progress` draws the tasks, and counts the tasks of a job's run.
-That module decides on convergence only if there is no verdict: with Docker, or swarmd before 0.4.
+That module decides on convergence only if there is no verdict: with Docker.
 """
 
 from collections.abc import Mapping, Sequence
@@ -12,7 +12,7 @@ from swarmd.cli.board import Board
 from swarmd.cli.format.progress import Line, Progress, given_up, progress, run_of, run_progress
 from swarmd.cli.format.tables import Json
 from swarmd.cli.warning_log import WarningLog
-from swarmd.client.http import ApiError, Client, filters, path
+from swarmd.client.http import Client, filters, path
 from swarmd.client.polling import poll
 from swarmd.errors import PreconditionError
 from swarmd.lib.printable import one_line
@@ -97,13 +97,8 @@ def _add_run_warnings(task_progress: Progress, tasks: Sequence[Json], run: int) 
 
 
 def _fetch_verdict(client: Client, service_id: str, query: Mapping[str, str]) -> Json | None:
-    """Fetch the leader's verdict, or return None if the swarm is too old to give one."""
-    try:
-        return client.find(path("swarmd", "services", service_id, "progress"), query)
-    except ApiError as error:
-        if not error.is_too_old:
-            raise
-        return None
+    """Fetch the leader's verdict, or return None if the daemon is Docker's."""
+    return client.find(path("swarmd", "services", service_id, "progress"), query)
 
 
 def _apply_verdict(task_progress: Progress, verdict: Json, name: str) -> Progress:

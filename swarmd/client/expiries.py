@@ -3,18 +3,17 @@
 from http import HTTPStatus
 
 from swarmd.client.http import ApiError, Client, Json, path
-from swarmd.errors import ErrorCode, PreconditionError
 
 
 def fetch_expiries(client: Client) -> Json:
     """Return the expiries by stack.
 
-    The result is empty for Docker, for older managers, and for a caller with the role discover.
+    The result is empty for Docker, and for a caller with the role discover.
     """
     try:
         return client.find("/swarmd/expiries") or {}
     except ApiError as error:
-        if not (error.is_too_old or error.status == HTTPStatus.FORBIDDEN):
+        if error.status != HTTPStatus.FORBIDDEN:
             raise
         return {}
 
@@ -22,12 +21,7 @@ def fetch_expiries(client: Client) -> Json:
 def send_ttl(client: Client, stack: str, ttl: int | None, *, is_dry_run: bool = False) -> None:
     """Start a stack's TTL anew.  None keeps its length, and 0 makes the stack permanent."""
     query = {"dry-run": "1"} if is_dry_run else {}
-    try:
-        client.post(path("swarmd", "stacks", stack, "expiry"), {"TTL": ttl}, query=query)
-    except ApiError as error:
-        if error.code is not ErrorCode.UNKNOWN_CALL:
-            raise
-        raise PreconditionError("a TTL needs swarmd 0.4: upgrade all managers") from error
+    client.post(path("swarmd", "stacks", stack, "expiry"), {"TTL": ttl}, query=query)
 
 
 def format_expiry(expiry: Json | None) -> str:

@@ -34,7 +34,7 @@ from swarmd.errors import (
 from swarmd.lib.advice import Advice, decode_advice
 from swarmd.model.labels import TRAFFIC_LABELS
 from swarmd.model.settings import API_LABELS, PUBLISH_ON
-from swarmd.old_errors import infer_missing_grants, resolve_code
+from swarmd.old_errors import resolve_code
 
 if TYPE_CHECKING:
     from swarmd.client.duplex import Duplex
@@ -43,17 +43,16 @@ if TYPE_CHECKING:
 #: A JSON object of the API.
 Json = dict[str, Any]
 
-#: The labels that an older daemon, or Docker's, would store and ignore, each with its error text.
-_NEWER_LABELS = {
-    PUBLISH_ON.encode(): (
-        "cannot limit a port to an address, and would publish it on all: upgrade swarmd on all "
-        "managers, or remove the address"
-    ),
-    API_LABELS: "has no remote API and no socket for tasks: upgrade swarmd on all managers",
-    **dict.fromkeys(
-        TRAFFIC_LABELS, "has no routes, probes and canaries: upgrade swarmd on all managers"
-    ),
+#: The labels that Docker's engine would store and ignore, each with its error text.
+_OWN_LABELS = {
+    PUBLISH_ON.encode(): "cannot limit a port to an address, and would publish it on all",
+    API_LABELS: "has no remote API and no socket for tasks",
+    **dict.fromkeys(TRAFFIC_LABELS, "has no routes, probes and canaries"),
 }
+#: The calls that an upgrade from before 0.6.0 needs, besides the reads of Docker's API.
+_WAY_UP_PATHS = ("/swarmd/versions", "/swarmd/backup", "/swarmd/node/vacate", "/swarm/unlock")
+#: For each host that has passed `Client.check_version`, whether it is Docker's engine.
+_is_docker_by_host: dict[str, bool] = {}
 _FROM_DAEMON = "Error response from daemon: "
 _CONNECT_TIMEOUT_S = 10.0
 _UNQUOTED = frozenset(b"abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_.~")
@@ -67,8 +66,8 @@ class ApiError(SwarmError):
     Attributes:
         status: the HTTP status.
         message: what the daemon said.
-        code: what the daemon sent, or what an older daemon's message implies.
-        missing_grants: the grants that would allow the request, as sent or as the message implies.
+        code: what the daemon sent, or what Docker's message implies.
+        missing_grants: the grants that would allow the request.
     """
 
     def __init__(
@@ -85,17 +84,12 @@ class ApiError(SwarmError):
         self.status = status
         self.message = message
         self.code = resolve_code(code, message) or ErrorCode.UNKNOWN
-        self.missing_grants = tuple(missing_grants or infer_missing_grants(message))
+        self.missing_grants = tuple(missing_grants)
 
     @property
     def is_not_found(self) -> bool:
         """True if the named object does not exist."""
         return self.status == 404
-
-    @property
-    def is_too_old(self) -> bool:
-        """True if the daemon or the swarm cannot do this before an upgrade has ended."""
-        return self.code in (ErrorCode.UNKNOWN_CALL, ErrorCode.TOO_OLD, ErrorCode.UPGRADING)
 
 
 class Response:
@@ -197,6 +191,8 @@ class Client:
 
     #: sent with every request
     own_headers: Mapping[str, str] = {}
+    #: Whether `call` refuses a daemon before 0.6.0; see `check_version`.
+    checks_version = True
 
     def __init__(self, host: str, patience_s: float | None = None) -> None:
         self.host = host
@@ -231,6 +227,45 @@ class Client:
         return any(
             part["Name"] == "swarmd" for part in self.get("/version").get("Components") or ()
         )
+
+    def check_version(self) -> None:
+        """Raise PreconditionError if the daemon is a swarmd before 0.6.0.
+
+        Only the answer to a ping has the daemon's level, so this costs a process one request.
+        """
+        if self.host in _is_docker_by_host:
+            return
+        from swarmd.model.features import OLDEST_LEVEL, WAY_UP  # noqa: PLC0415 - slow to import
+
+        try:
+            response = self.call("GET", "/_ping")
+            response.read()
+            level = int(response.headers.get(LEVEL_HEADER, 0))
+            is_docker = not (level or self.is_swarmd())  # swarmd before 0.3 sends no level either
+        except ApiError as error:
+            if error.status >= 500:
+                raise
+            return  # the request itself gets the refusal, such as that of a wrong token
+        if level < OLDEST_LEVEL and not is_docker:
+            raise PreconditionError(
+                f"the daemon at {self.host} is older than 0.6.0, which this command needs. {WAY_UP}"
+            ).with_code(ErrorCode.TOO_OLD)
+        _is_docker_by_host[self.host] = is_docker
+
+    def _check_request(self, method: str, path: str, body: object) -> None:
+        """Raise PreconditionError if the daemon may misread the request, or lack a part of its answer."""
+        is_plain_read = method in ("GET", "HEAD") and not path.startswith("/swarmd/")
+        if is_plain_read or path in _WAY_UP_PATHS or not self.checks_version:
+            return
+        self.check_version()
+        if _is_docker_by_host.get(self.host) and isinstance(body, dict):
+            data = _encoded(body)
+            for label, complaint in _OWN_LABELS.items():
+                if label in data:
+                    raise PreconditionError(
+                        f"the daemon at {self.host} is Docker's, which {complaint}: name "
+                        "swarmd's with --host"
+                    )
 
     def is_limited(self) -> bool:
         """Whether this client has less than root's rights, and so cannot ask the engine."""
@@ -267,8 +302,10 @@ class Client:
 
         Raises:
             ApiError: any status from 400.
+            PreconditionError: the daemon is too old.
             UnavailableError: no daemon answers.
         """
+        self._check_request(method, path, body)
         request = Request(method, path, query, {**(headers or {}), **self.own_headers}, body)
         if isinstance(self.host, SwarmHost):
             return self.host.managers.send(request, self._patience_s)
@@ -277,9 +314,6 @@ class Client:
     def _exchange(self, request: Request) -> Response:
         method, path, query, headers, body = request
         data = _encoded(body)
-        for label, complaint in _NEWER_LABELS.items():
-            if label in data:
-                self._check_level(complaint)
         if self.host.startswith("https://"):
             from swarmd.client import https  # noqa: PLC0415 - slow to import
 
@@ -327,6 +361,7 @@ class Client:
         """
         from swarmd.client import duplex, https  # noqa: PLC0415 - slow to import
 
+        self._check_request("POST", path, body)
         data = _encoded(body)
         headers = {"Upgrade": "tcp", **self.own_headers}
         if self.host.startswith("https://"):
@@ -357,15 +392,6 @@ class Client:
 
         A subclass may wait here, and raise OSError to time out earlier than the socket.
         """
-
-    def _check_level(self, complaint: str) -> None:
-        """Raise PreconditionError if the daemon is too old to know the `_NEWER_LABELS`."""
-        from swarmd.model.features import PORT_ADDRESSES_LEVEL  # noqa: PLC0415 - slow to import
-
-        response = self.call("GET", "/_ping")
-        response.read()
-        if int(response.headers.get(LEVEL_HEADER, 0)) < PORT_ADDRESSES_LEVEL:
-            raise PreconditionError(f"the daemon at {self.host} {complaint}")
 
 
 def path(*parts: str) -> str:

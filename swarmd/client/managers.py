@@ -51,6 +51,8 @@ def open_swarm(
 class _TunnelClient(Client):
     """A client of one host.  With `is_alive`, it waits for an answer only while that is true."""
 
+    checks_version = False  # the client of the whole swarm does
+
     def __init__(
         self,
         tunnel: ssh.Tunnel,

@@ -136,8 +136,7 @@ class PlannedClient(Client):
         try:
             answer = super().call("POST", path("swarmd", "stacks", stack, "plan"), query, body=body)
         except ApiError as error:
-            reason = "this swarmd is too old" if error.is_not_found else error.message
-            warn(f"The plan was not saved: {reason}")
+            warn(f"The plan was not saved: {error.message}")
             return self.outcome(with_values=with_values)
         forecast: Json = json.loads(answer.read())
         return forecast

@@ -19,12 +19,7 @@ _POLL_INTERVAL_S = 0.2
 
 
 def describe_loss(plan: Json) -> str:
-    """Describe the writes that a rollback with data loses.
-
-    Raises PreconditionError if the leader is too old, and would leave the data alone.
-    """
-    if "Data" not in plan:
-        raise PreconditionError("this swarm cannot roll back data: upgrade its managers")
+    """Describe the writes that a rollback with data loses."""
     return (
         f"the stack stops, and returns to revision {plan['To']} without {_describe_writes(plan)}. "
         "The present data is set aside"
@@ -36,7 +31,7 @@ def _describe_writes(plan: Json) -> str:
     spans = []
     # Each entry of "Data" is about one set of volumes, which several services may share.
     for home in sorted(plan["Data"], key=lambda home: home["Slot"]):
-        *others, last = home.get("Services") or [home["Slot"]]  # a leader before 0.6 names none
+        *others, last = home["Services"] or [home["Slot"]]
         names = f"{', '.join(others)} and {last}" if others else last
         copy = f"{'their' if others else 'its'} {home['Source']} of {local_time(home['Time'])}"
         spans.append(f"to {names} since {copy}")

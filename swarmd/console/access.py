@@ -10,7 +10,7 @@ import secrets
 from collections.abc import Callable
 
 from swarmd.console import passwords
-from swarmd.console.client import Client, HttpError, is_limited
+from swarmd.console.client import Client, HttpError
 from swarmd.console.sessions import LINK_S, SESSION_S, Tokens
 from swarmd.lib.attempts import Attempts
 from swarmd.model.user import User, UserRole
@@ -74,21 +74,8 @@ class Authenticator:
             raise HttpError(
                 403, "The role discover is for proxies. The console needs the role read."
             )
-        if is_limited(user):
-            await self._check_daemon(user)
         log.info("%s logged in from %s", name, address)
         return self._issue(self._sessions, user)
-
-    async def _check_daemon(self, user: User) -> None:
-        """Refuse a daemon that is so old that it would ignore the header that limits the user."""
-        try:
-            await self._client.of(user).get("/swarmd/caller")
-        except HttpError as error:
-            if error.status != 404:
-                raise
-            raise HttpError(
-                403, "This manager's swarmd is too old for your rights. Upgrade it on all managers."
-            ) from None
 
     def log_out(self, token: str) -> None:
         """End a session."""

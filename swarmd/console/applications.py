@@ -82,12 +82,7 @@ def _link_repository(url: str) -> str:
 
 
 async def _fetch(client: Client, stack: str) -> DeployedProject:
-    try:
-        project = await client.get(f"/swarmd/stacks/{stack}/project", {"files": "1"})
-    except HttpError as error:
-        if error.status != 404:
-            raise
-        project = {}  # the daemon is older than 0.5
+    project = await client.get(f"/swarmd/stacks/{stack}/project", {"files": "1"})
     return msgspec.convert(project, DeployedProject)
 
 
@@ -151,8 +146,6 @@ def _describe_files(stored: Sequence[StackFile]) -> Json:
 async def list_protections(client: Client) -> list[Json]:
     """How well the data of each service is protected."""
     answer = await client.get("/swarmd/operations", {"protection": "1"})
-    if "Protections" not in answer:
-        raise HttpError(404, "The leader's swarmd is too old. Upgrade it on all managers.")
     return list(answer["Protections"])
 
 

@@ -36,7 +36,7 @@ class HttpError(SwarmError):
 def is_limited(user: User) -> bool:
     """Whether only the API can decide what the user may do.
 
-    The console enforces the other roles itself, because an older daemon knows no roles.
+    The console enforces the other roles itself.
     """
     return not user.rights.is_root and (bool(user.stacks) or user.role is UserRole.DEPLOY)
 

@@ -8,7 +8,7 @@ import json
 from collections.abc import Collection, Mapping, Sequence
 from urllib.parse import quote
 
-from swarmd.console.client import Client, HttpError, Json
+from swarmd.console.client import Client, Json
 from swarmd.console.summary import ListedTask, task_row
 from swarmd.model.names import short_image, shorten_built_images
 from swarmd.model.reason import Cause
@@ -77,13 +77,7 @@ def _phases(listed: Sequence[ListedTask], current: Collection[str]) -> dict[str,
 
 async def load_timeline(client: Client, service: str) -> Json:
     """Load a service's deployments, and the tasks that `tasks` no longer lists, in the same form."""
-    try:
-        timeline = await client.get(f"/swarmd/services/{service}/timeline")
-    except HttpError as error:
-        if error.status != 404:
-            raise
-        await client.get(f"/services/{service}")  # if it exists, the daemon is older than 0.4
-        return {"now": None, "since": None, "deployments": [], "tasks": []}
+    timeline = await client.get(f"/swarmd/services/{service}/timeline")
     return {
         "now": timeline["Now"],
         "since": timeline["TasksSince"],
@@ -118,12 +112,7 @@ async def routes(client: Client, service: str) -> Json:
 
 async def all_routes(client: Client, service_name: str = "") -> Json:
     """The routes that the client may see, and the faults of the nodes that should answer them."""
-    try:
-        answer = await client.get("/swarmd/routes", {"service": service_name})
-    except HttpError as error:
-        if error.status != 404:
-            raise
-        return {"Routes": [], "Problems": []}  # the daemon is older than routes
+    answer = await client.get("/swarmd/routes", {"service": service_name})
     return {"Routes": answer["Routes"], "Problems": answer["Problems"]}
 
 

@@ -119,7 +119,7 @@ async def _prepare(client: Client, change: SlotChange) -> tuple[Json, Json]:
     if not operation["Node"]:
         raise HttpError(409, f"The {operation['Title']} would be {operation['Text']}.")
     if change.action != "backup":
-        request["Node"] = answer.get("NodeID") or operation["Node"]  # no id before 0.4
+        request["Node"] = answer["NodeID"] or operation["Node"]
     facts = [request, *(operation.get(field) for field in _PLANNED_FIELDS)]
     return request, {
         "differences": [],

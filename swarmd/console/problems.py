@@ -9,7 +9,6 @@ from swarmd.old_errors import drop_rpc_prefix
 
 #: The kind of the console's own entry, which stands in for a list that it cannot load.
 _UNKNOWN = "unknown"
-_TOO_OLD = "the swarmd of this manager or of the leader is too old: upgrade it on all managers"
 #: The page to link to for a problem that has no service, node or stack.
 _PAGES = {"managers": "nodes", "network": "nodes", "backup": "volumes"}
 
@@ -22,7 +21,6 @@ async def load(client: Client) -> list[Json]:
     try:
         problems: list[Json] = await client.get("/swarmd/problems")
     except HttpError as error:
-        is_old = error.status == 404
         return [
             dict.fromkeys(("Since", "Follows", "Stack", "ServiceID", "NodeID"), "")
             | {
@@ -30,7 +28,7 @@ async def load(client: Client) -> list[Json]:
                 "Kind": _UNKNOWN,
                 "Severity": "warning",
                 "Title": "the problems cannot be listed",
-                "Cause": _TOO_OLD if is_old else str(error),
+                "Cause": str(error),
                 "Command": "swarmd doctor",
             }
         ]

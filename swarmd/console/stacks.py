@@ -134,8 +134,6 @@ async def plan_rollback(client: Client, user: User, asked: StackRollback) -> Jso
     """What the rollback would change.  Raises HttpError if one of its images is gone."""
     rollback_plan = await client.get(f"/swarmd/stacks/{asked.stack}/rollback", asked.query)
     data = rollback_plan.get("Data", [])
-    if asked.with_data and not data:
-        raise HttpError(409, "The leader cannot roll back data. Upgrade swarmd on all managers.")
     image_warnings = [
         note
         for image in rollback_plan["Images"]

@@ -12,7 +12,6 @@ import msgspec
 from aiohttp import WSCloseCode, WSMsgType, web
 
 from swarmd.console.client import ID, Client, HttpError
-from swarmd.errors import ErrorCode
 from swarmd.model.user import User
 
 log = logging.getLogger(__name__)
@@ -49,16 +48,8 @@ async def run(client: Client, user: User, task_id: str, page: web.WebSocketRespo
 
 
 async def _record(client: Client, user: User, task_id: str) -> None:
-    """Record the terminal in the history.
-
-    No shell starts without its record, unless the swarm is too old to keep one.
-    """
-    try:
-        await client.post(f"/swarmd/tasks/{task_id}/terminal")
-    except HttpError as error:
-        if error.code not in (ErrorCode.UNKNOWN_CALL, ErrorCode.TOO_OLD):
-            raise
-        log.warning("the history does not record this terminal: %s", error)
+    """Record the terminal in the history.  No shell starts without its record."""
+    await client.post(f"/swarmd/tasks/{task_id}/terminal")
     log.info("%s opened a terminal in the task %s", user.name, task_id)
 
 

@@ -18,7 +18,6 @@ _ERROR_MAX_AGE_S = 2.0
 _PAUSE_FACTOR = 4
 #: Longer than the manager waits for one node, and shorter than a page waits for the console.
 _ANSWER_TIMEOUT_S = 27.0
-_TOO_OLD = "This manager's swarmd is too old for this page. Upgrade it on all managers."
 
 
 class _SharedAnswer:
@@ -47,7 +46,7 @@ class _SharedAnswer:
         except TimeoutError:
             raise HttpError(504, "The manager has not answered yet.") from None
         if error := self._error:
-            raise HttpError(error.status, _TOO_OLD if error.status == 404 else str(error))
+            raise HttpError(error.status, str(error))
         return self._answer
 
     async def run(self) -> None:

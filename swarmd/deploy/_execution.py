@@ -153,17 +153,14 @@ class Execution:
                 self._loaded, new_plan.data.stack, new_plan.specs.services, accepted.specs.services
             ):
                 self.messages.progress(indent(line))
-        forecast = forecast_of(dry_run)
-        if new_plan.volumes:
-            new_plan.volumes.check_replaced(forecast)
-        all_steps = list_steps(self.plan, forecast)
+        all_steps = list_steps(self.plan, forecast_of(dry_run))
         return [step for step in all_steps if isinstance(step, steps.Change)]
 
     def _fetch_declared_volumes(self) -> Paths:
         """Return the volume paths that built and pulled images declare, by short service name."""
         plan = self.accepted
         pulled: Paths = {}
-        if plan.volumes and plan.rollout.images:
+        if plan.volumes:
             puller = Puller(self.client, plan.rollout.images, plan.request.logins)
             pulled = puller.fetch_volumes(plan.volumes.unknown, self._recording_messages)
         built = cast("dict[str, answers.Image]", self._built_images)
@@ -224,11 +221,11 @@ def make_options(plan: Plan) -> Options:
     step = plan_specs(plan)
     return Options(
         prune=step.prune,
-        resolve_image=step.resolve_image,
+        resolve_image="never",
         lookups=step.lookups,
         logins=plan.request.logins,
         is_awaited=True,
-        is_manager_checked=plan.data.swarm.has_safeguards(),
+        is_manager_checked=True,
         restarted=step.restarted,
         source=plan.request.source,
     )

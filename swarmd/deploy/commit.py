@@ -1,7 +1,7 @@
 """Commits a deployment in one write, so that a client that dies leaves all of it or nothing.
 
-The objects are written one by one only to Docker, to a leader of swarmd 0.4, or if the deployment
-is too large for one log entry.
+The objects are written one by one only to Docker, or if the deployment is too large for one log
+entry.
 """
 
 import functools
@@ -54,8 +54,7 @@ class Commit:
     def send_whole(self, write: Write, messages: Messages) -> Deployment:
         """Collect the writes in a dry run, and have the leader commit them all at once.
 
-        Fall back to `send_in_parts` if the request is too large, or if the daemon is too old for
-        it.  Raises SwarmError.
+        Fall back to `send_in_parts` if the request is too large.  Raises SwarmError.
         """
         attempt = 1
         while True:
@@ -68,10 +67,9 @@ class Commit:
                 if error.code is ErrorCode.OUT_OF_SEQUENCE and attempt < _MAX_ATTEMPTS:
                     attempt += 1
                     continue
-                if error.code is ErrorCode.TOO_LARGE:
-                    messages.warn(TOO_LARGE_WARNING)
-                elif not _is_unknown_route(error):
+                if error.code is not ErrorCode.TOO_LARGE:
                     raise
+                messages.warn(TOO_LARGE_WARNING)
                 return self.send_in_parts(write, messages)
             held_messages.release()
             for warning in response.get("Warnings", ()):
@@ -115,14 +113,6 @@ class Commit:
             raise
         assert isinstance(response, dict)
         return response
-
-
-def _is_unknown_route(error: ApiError) -> bool:
-    """Return whether the error means that the daemon lacks the route.
-
-    Before 0.4, swarmd passes such a request to its engine, whose 404 has no error code.
-    """
-    return error.is_too_old or (error.is_not_found and error.code is not ErrorCode.NOT_FOUND)
 
 
 class _HeldMessages:

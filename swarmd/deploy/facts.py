@@ -3,7 +3,7 @@
 import functools
 import itertools
 import json
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from fnmatch import fnmatchcase
 from http import HTTPStatus
 from typing import NotRequired, TypedDict, cast
@@ -19,9 +19,7 @@ from swarmd.deploy import answers
 from swarmd.deploy.login_headers import Logins
 from swarmd.deploy.long_calls import post_with_retry
 from swarmd.deploy.sources import DeployedProject
-from swarmd.errors import PreconditionError
 from swarmd.model.deployment.rollout import PullPolicy
-from swarmd.model.features import FOLDERS_LEVEL, HOME_CHOICE_LEVEL
 from swarmd.model.names import NAMESPACE_LABEL, match_stack
 from swarmd.model.settings import is_one_off
 from swarmd.model.storage.home_choice import HomeAnswer, HomeQuery
@@ -46,9 +44,6 @@ class ClientFacts:
 
     def is_limited(self) -> bool:
         return self.client.is_limited()
-
-    def fetch_versions(self) -> api.Versions:
-        return _fetch_versions(self.client)
 
     def fetch_hostname(self) -> str:
         return str(self.client.get("/info")["Name"])
@@ -111,23 +106,18 @@ class ClientFacts:
         target = path("swarmd", "volumes", volume, "files")
         return post_with_retry(self.client, target, msgspec.to_builtins(query), {"node": node_id})
 
-    def find_installations(self, stack: str) -> answers.Installations | None:
-        answer = self.client.find(path("swarmd", "stacks", stack, "installations"))
-        return cast("answers.Installations | None", answer)
+    def find_installations(self, stack: str) -> answers.Installations:
+        answer = self.client.get(path("swarmd", "stacks", stack, "installations"))
+        return cast("answers.Installations", answer)
 
-    def watch_installations(self, stack: str) -> Iterator[answers.Installations | None]:
+    def watch_installations(self, stack: str) -> Iterator[answers.Installations]:
         find = functools.partial(self.find_installations, stack)
         return poll(find, interval_s=_POLL_INTERVAL_S, timeout_s=3 * CLIENT_TIMEOUT_S)
 
 
 def fetch_project(client: Client, stack: str) -> DeployedProject:
-    """Fetch what the leader knows of a project.  A leader older than 0.5 reports no source."""
-    try:
-        found = client.find(path("swarmd", "stacks", stack, "project"))
-    except ApiError as error:
-        if not error.is_too_old:
-            raise
-        found = None
+    """Fetch what the leader knows of a project.  Docker knows nothing."""
+    found = client.find(path("swarmd", "stacks", stack, "project"))
     return msgspec.convert(found or {}, DeployedProject)
 
 
@@ -142,14 +132,7 @@ def look_at(client: Client, stack: str, ignored_nodes: Collection[str] = ()) -> 
 
     @functools.cache
     def volumes() -> api.VolumeList:
-        try:
-            return cast("api.VolumeList", client.get("/swarmd/volumes", {"writers": "1"}))
-        except ApiError as error:
-            if not error.is_not_found:
-                raise
-            raise PreconditionError(
-                f"the daemon at {client.host} cannot list the nodes' volumes: upgrade swarmd"
-            ) from error
+        return cast("api.VolumeList", client.get("/swarmd/volumes", {"writers": "1"}))
 
     def explain_hidden(name: str) -> str:
         """Say why the caller may not see this volume, or return "" if nothing hides it."""
@@ -163,28 +146,14 @@ def look_at(client: Client, stack: str, ignored_nodes: Collection[str] = ()) -> 
             return ""
         if not any(fnmatchcase(f"volume={name}", grant) for grant in caller["Grants"]):
             return f"you may not see volume {name}: ask for the grant volume={name}"
-        if "Writers" not in volumes():  # before 0.4, the list lacked granted volumes
-            return f"this manager is too old to show you volume {name}: upgrade swarmd"
         return ""
 
-    fetch_versions = functools.cache(lambda: _fetch_versions(client))
-
-    def takes_folders() -> bool:
-        versions = fetch_versions()
-        ready_ids = {
-            node_id for node_id, node in nodes.items() if node["Status"]["State"] == "ready"
-        }
-        node_levels = (
-            level for node_id, level in versions.get("Nodes", {}).items() if node_id in ready_ids
-        )
-        return all(
-            level.get("FeatureLevel", 0) >= FOLDERS_LEVEL for level in (versions, *node_levels)
-        )
+    fetch_versions = functools.cache(lambda: cast("api.Versions", client.get("/swarmd/versions")))
 
     fetch_places = functools.cache(lambda: fetch_project(client, stack).places)
     # The leader chooses the node for the project's data.  Its answers are cached, so that planning
     # again after the build chooses the same nodes.
-    ask_leader = functools.cache(functools.partial(_ask_leader, client, stack, fetch_versions))
+    ask_leader = functools.cache(functools.partial(_ask_leader, client, stack))
     specs = (service["Spec"] for service in stack_services(client, stack))
     services = {spec["Name"]: spec for spec in specs if not is_one_off(spec["Labels"])}
     nodes = {node["ID"]: node for node in cast("list[api.Node]", client.list("/nodes"))}
@@ -194,24 +163,15 @@ def look_at(client: Client, stack: str, ignored_nodes: Collection[str] = ()) -> 
         volumes=volumes,
         ignored_nodes=ignored_nodes,
         explain_hidden=explain_hidden,
-        takes_folders=takes_folders,
         versions=fetch_versions,
         fetch_places=fetch_places,
         ask_leader=ask_leader,
     )
 
 
-def _ask_leader(
-    client: Client, stack: str, fetch_versions: Callable[[], api.Versions], query: HomeQuery
-) -> HomeAnswer | None:
-    if fetch_versions().get("FeatureLevel", 0) < HOME_CHOICE_LEVEL:
-        return None
+def _ask_leader(client: Client, stack: str, query: HomeQuery) -> HomeAnswer:
     target = path("swarmd", "stacks", stack, "homes")
     return msgspec.convert(post_with_retry(client, target, msgspec.to_builtins(query)), HomeAnswer)
-
-
-def _fetch_versions(client: Client) -> api.Versions:
-    return cast("api.Versions", client.find("/swarmd/versions") or {})
 
 
 def look_up_digest(client: Client, logins: Logins | None, image: str) -> str:

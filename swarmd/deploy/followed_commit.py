@@ -92,8 +92,7 @@ def _send(host: str, root: Path, job: FollowerJob, spec: BranchSpec) -> Follower
     if risks and job.is_cautious:
         refusal = "\n".join(("Nothing was deployed, because of what the commit would do:", *risks))
         return FollowerResult(commit=job.commit, refusal=refusal, is_held=True)
-    if plan.puller:
-        plan.puller.check_available()
+    plan.puller.check_available()
     terms = terms_of(describe_commit(job.commit), is_atomic=False, timeout=0)
     plan.keep_volume_warnings().apply(terms, SILENT)
     return result

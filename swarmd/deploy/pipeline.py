@@ -22,7 +22,6 @@ from swarmd.deploy._execution import (
     simulate,
     start_server,
 )
-from swarmd.deploy._volumes import forecast_of
 from swarmd.deploy.facts import ClientFacts
 from swarmd.deploy.grants import find_missing_grants, name_missing_grants
 from swarmd.deploy.messages import SILENT, Messages
@@ -55,10 +54,9 @@ class ProjectPlan(planner.Plan):
         return replace(self, specs=adapt(self.specs), adapt=adapt)
 
     @property
-    def puller(self) -> Puller | None:
-        """The `Puller` for the plan's images, or None if the managers are too old to pull them."""
-        images = self.rollout.images
-        return Puller(self.client, images, self.request.logins) if images else None
+    def puller(self) -> Puller:
+        """The `Puller` for the plan's images."""
+        return Puller(self.client, self.rollout.images, self.request.logins)
 
     @property
     def options(self) -> Options:
@@ -68,10 +66,7 @@ class ProjectPlan(planner.Plan):
     def preview(self, warn: Callable[[str], None]) -> PlannedClient:
         """Make a dry run, and return the `PlannedClient` from which its outcome can be read."""
         check_builds(self.project, self.data)
-        planned = simulate(self.client, self, self.options, SILENT._replace(warn=warn))
-        if self.volumes:
-            self.volumes.check_replaced(forecast_of(lambda: planned))
-        return planned
+        return simulate(self.client, self, self.options, SILENT._replace(warn=warn))
 
     def rehearse(
         self, specs: compose.StackSpecs, warn: Callable[[str], None] = SILENT.warn
@@ -87,7 +82,7 @@ class ProjectPlan(planner.Plan):
             for name, image in self.list_lookups().items()
             if name in specs.services and may_write_data(specs.services[name])
         }
-        options = replace(self.options, resolve_image="never", lookups=lookups)
+        options = replace(self.options, lookups=lookups)
         plan = replace(self, specs=specs)
         return simulate(self.client, plan, options, SILENT._replace(warn=warn)).risks
 

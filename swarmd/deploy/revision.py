@@ -16,7 +16,6 @@ from swarmd.deploy import answers
 from swarmd.deploy.messages import Messages
 from swarmd.errors import InvalidArgumentError, SwarmError
 from swarmd.lib.printable import one_line
-from swarmd.model.features import ROLLOUT_LEVEL
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -36,26 +35,13 @@ class Deployment:
 
 
 def has_progress(client: Client, stack: str) -> bool:
-    """Return whether the swarm reports the progress and the outcome of a deployment.
-
-    Docker and earlier versions of swarmd do not.
-    """
+    """Return whether the swarm reports the progress and the outcome of a deployment, unlike Docker."""
     return fetch_progress(client, stack) is not None
 
 
 def fetch_progress(client: Client, stack: str) -> Json | None:
-    """Return the state of each of the stack's services, or None if the swarm does not report it."""
-    try:
-        return client.find(path("swarmd", "stacks", stack, "progress"))
-    except ApiError as error:
-        if not error.is_too_old:
-            raise
-        return None
-
-
-def has_safeguards(client: Client) -> bool:
-    """Return whether the managers can roll back a failed `up`, and follow pull policies."""
-    return bool((client.find("/swarmd/versions") or {}).get("FeatureLevel", 0) >= ROLLOUT_LEVEL)
+    """Return the state of each of the stack's services, or None if the daemon is Docker's."""
+    return client.find(path("swarmd", "stacks", stack, "progress"))
 
 
 class DeploymentClient(Client):
@@ -109,7 +95,7 @@ class DeploymentClient(Client):
             response = self.post(path("swarmd", "stacks", stack, "report"), body)
         except SwarmError as error:
             if isinstance(error, ApiError) and error.is_not_found:
-                return  # Docker and earlier versions of swarmd keep no revisions
+                return  # Docker keeps no revisions
             if not body["Files"]:
                 self._warn(one_line(f"The end of the deployment was not reported: {error}"))
                 return

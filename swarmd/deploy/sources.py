@@ -30,8 +30,8 @@ class DeployedProject(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"
     branch: BranchSpec | None = None
     #: For each service, the manually set labels that a deployment keeps.
     manual_settings: Mapping[str, Sequence[str]] = {}
-    #: The state that a plan starts from, which the client sends back with the plan.  It is None if
-    #: the leader cannot commit a plan in one write.
+    #: The state that a plan starts from, which the client sends back with the plan.  Docker has
+    #: none.
     premises: Mapping[str, str] | None = None
     #: The state of the project's take-over from Docker Compose, or of its hand-back, if there is
     #: one.
@@ -43,9 +43,8 @@ class DeployedProject(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"
     files: tuple[StackFile, ...] = ()
     #: For each service, the folder that deployed it, if the leader knows that.
     folders: Mapping[str, str] = {}
-    #: Which nodes have the volumes of each replica, and their old copies.  It is None if the leader
-    #: is older than 0.6.
-    places: Places | None = None
+    #: Which nodes have the volumes of each replica, and their old copies.
+    places: Places = msgspec.field(default_factory=Places)
 
     @property
     def inputs(self) -> ProjectInputs | None:

@@ -40,7 +40,6 @@ from swarmd.errors import ErrorCode, PreconditionError, SwarmError
 from swarmd.lib.printable import in_lines
 from swarmd.model.containers.task_api import socket_warning
 from swarmd.model.names import BUILT, NAMESPACE_LABEL
-from swarmd.model.routing.routes import ROUTE
 
 #: A request has at most 16 MiB, and the writes add their headers to the specs.
 _MAX_DRY_RUN_BYTES = 12 << 20
@@ -148,8 +147,7 @@ def _check_fixed_options(
 def rehearse(client: Client, specs: compose.StackSpecs, options: Options) -> None:
     """Dry-run the specs and raise any refusal, so that `send` does not stop half way.
 
-    Docker and earlier versions of swarmd are not asked.  Nor is the leader if the secrets and configs
-    are too large for one request.
+    Docker is not asked.  Nor is the leader if the secrets and configs are too large for one request.
     """
     if _fits_one_request(specs) and has_progress(client, specs.stack):
         send(PlannedClient(client.host), specs, replace(options, resolve_image="never"), SILENT)
@@ -380,8 +378,6 @@ class _Deployer:
             }
         target = path("services", operation.id, "update")
         query |= {"version": str(operation.version), "keepSettings": "1"}
-        if any(label == ROUTE or label.startswith("traefik.") for label in spec["Labels"]):
-            query["keepGuards"] = "1"  # a leader of swarmd 0.4 reads this flag instead
         if self._source:
             query["source"] = self._source
         return Write("POST", target, query, headers, spec), warning

@@ -12,7 +12,7 @@ from swarmd.client.operations import OPERATIONS, followed
 from swarmd.client.polling import Deadline, pause, poll
 from swarmd.deploy.answers import Operation
 from swarmd.deploy.tar_streams import TarStream
-from swarmd.errors import ErrorCode, PreconditionError, SwarmError, UnavailableError
+from swarmd.errors import PreconditionError, SwarmError, UnavailableError
 from swarmd.lib.printable import in_values
 from swarmd.model.storage.operation import KEPT_SUFFIX
 
@@ -107,14 +107,7 @@ class _Transfer:
             "Undeployed": target.is_undeployed,
             "Constraints": list(target.constraints),
         }
-        try:
-            self._id = json.loads(client.call("POST", OPERATIONS, body=request).read())["ID"]
-        except ApiError as error:
-            if error.code is not ErrorCode.UNKNOWN_CALL:
-                raise
-            raise PreconditionError(
-                f"this swarm cannot {request['Action']} volumes: upgrade swarmd on all managers"
-            ) from error
+        self._id = json.loads(client.call("POST", OPERATIONS, body=request).read())["ID"]
 
     def run(self, transfer: Callable[[str], object]) -> Operation:
         """Call `transfer` with the archive's URL when the operation has begun, and wait for its end."""

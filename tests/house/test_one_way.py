@@ -16,7 +16,7 @@ OWN_LOOPS = {
     "client.nodes": "repeats a write at once after a conflict",
     "cli.commands.history": "reads pages",
 }
-#: Modules that read the messages of other software, which has no codes.  `old_errors` reads swarmd's.
+#: Modules that read the messages of other software, which has no codes.  `old_errors` reads Docker's.
 FOREIGN_MESSAGES = {
     "the engine": "agent.files agent.node_local agent.outcome engine._removal engine.calls "
     "engine.client dataplane.overlay.apply dataplane.overlay.wireguard images.room volumes.take_over.installation",

@@ -57,6 +57,7 @@ def console(
         )
     if not session.client.is_swarmd():
         raise PreconditionError(f"{session.host} is not swarmd's socket: name that with --host")
+    session.client.check_version()
     from swarmd.cli.commands import console_run  # noqa: PLC0415 - help and completion need no asyncio
 
     if tls_cert:

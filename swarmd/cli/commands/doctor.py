@@ -96,7 +96,7 @@ def told(report: Json) -> str:
         lines.append(f"{finding['Severity'].upper():8} {prefix}{finding['Text']}")
         if finding["Remedy"]:
             lines.append(f"{'':8} try: {finding['Remedy']}")
-    # `InLine` lists the nodes whose network setup is up to date.  Older daemons do not report it.
+    # `InLine` lists the nodes whose network setup is up to date.
     if up_to_date_nodes := report.get("InLine"):
         lines.append(
             f"{', '.join(up_to_date_nodes)}: swarmd's networks, DNS records and port rules are up to date."
@@ -109,7 +109,7 @@ def say_worst(session: Session) -> None:
     """Print this node's problems, but no warnings, to standard error after `init` and `join`."""
     try:
         report = session.client.get("/swarmd/doctor", {"local": "1"})
-    except SwarmError:  # an older daemon
+    except SwarmError:  # Docker has no doctor, and the command has succeeded
         return
     report["Findings"] = [
         finding for finding in report["Findings"] if finding["Severity"] == PROBLEM

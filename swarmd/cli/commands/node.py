@@ -88,15 +88,7 @@ def ls(
 
 def _with_versions(session: Session, rows: Sequence[Row]) -> list[Row]:
     """Add the version columns.  They are empty for a node that has not described itself yet."""
-    try:
-        versions_by_node = session.client.get("/swarmd/versions")["Nodes"]
-    except ApiError as error:
-        if not error.is_not_found:
-            raise
-        raise PreconditionError(
-            "this daemon does not list versions: run the command on a manager with swarmd 0.3.0 "
-            "or newer"
-        ) from error
+    versions_by_node = session.client.get("/swarmd/versions")["Nodes"]
     rows_with_versions = ((row, versions_by_node.get(row["ID"], {})) for row in rows)
     return [
         {
@@ -287,7 +279,7 @@ def rm(session: Session, args: list[str], *, force: bool) -> None:
 
 
 def _fetch_losses(session: Session) -> dict[tuple[str, str], str]:
-    """Return the text of each data loss, by slot and node.  Docker and older daemons report none."""
+    """Return the text of each data loss, by slot and node.  Docker reports none."""
     if isinstance(session.client, PlannedClient):
         return {}  # the plan shows what becomes of the slots
     try:

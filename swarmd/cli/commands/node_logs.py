@@ -79,11 +79,6 @@ def fetch(client: Client, node: str, query: Mapping[str, str]) -> Json:
     try:
         return client.get(path("swarmd", "nodes", node, "logs"), query)
     except SwarmError as error:
-        if error.code is ErrorCode.UNKNOWN_CALL:
-            raise PreconditionError(
-                "this daemon is too old to show logs: upgrade it, or run `journalctl -u swarmd` on "
-                "the node"
-            ) from error
         if node == SELF and is_away(client, error) and (page := _read_from_files(query)):
             return page
         raise

@@ -8,7 +8,7 @@ import click
 
 from swarmd.cli.command import Session, command, switch
 from swarmd.cli.format.tables import Json, table
-from swarmd.errors import ErrorCode, PreconditionError, SwarmError
+from swarmd.errors import PreconditionError
 from swarmd.lib.printable import one_line
 
 _HEADER = ("ROUTE", "TARGET", "READY", "CERTIFICATE", "EXPIRES", "REQUESTS", "ERRORS", "GUARDS")
@@ -64,14 +64,7 @@ def logs(session: Session, args: list[str], /, *, tail: int, **flags: bool) -> N
     without_scheme = re.sub("^https?://", "", args[0].lower())
     bare_host, *_ = re.split("[/:]", without_scheme)
     host = bare_host.rstrip(".") or args[0]
-    try:
-        answer = session.client.get("/swarmd/routes/logs", {"host": host, "tail": str(tail)})
-    except SwarmError as error:
-        if error.code is not ErrorCode.UNKNOWN_CALL:
-            raise
-        raise PreconditionError(
-            "`swarmd route logs` needs swarmd 0.4: upgrade the nodes"
-        ) from error
+    answer = session.client.get("/swarmd/routes/logs", {"host": host, "tail": str(tail)})
     if flags["json"]:
         click.echo(json.dumps(answer, indent=4))
         return

@@ -126,7 +126,7 @@ def describe_missing_backups(client: Client, stack: str = "") -> str:
 
 
 def _fetch_unsaved(client: Client) -> Json:
-    return client.find(OPERATIONS, {"unsaved": "1"}) or {}
+    return client.get(OPERATIONS, {"unsaved": "1"})
 
 
 def _describe_earlier_backups(operations: Json, stack: str) -> list[str]:

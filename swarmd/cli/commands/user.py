@@ -13,7 +13,7 @@ import click
 from swarmd.cli.command import Session, command, switch
 from swarmd.cli.flags import rights
 from swarmd.cli.format.tables import Json, table
-from swarmd.client.http import Client, path, required
+from swarmd.client.http import path, required
 from swarmd.console import passwords
 from swarmd.errors import InvalidArgumentError
 
@@ -33,7 +33,6 @@ def create(session: Session, args: list[str], /, **flags: Any) -> None:
         query = {"no-password": "1"}
     else:
         body["PasswordHash"] = _read_password_hash(from_stdin=flags["password_stdin"])
-    _check_leader_knows_limits(session.client, body)
     session.client.post(f"{_USERS}/create", body, query)
     click.echo(args[0])
 
@@ -55,19 +54,8 @@ def update(session: Session, args: list[str], /, **flags: Any) -> None:
         body["PasswordHash"] = _read_password_hash(from_stdin=flags["password_stdin"])
     if not body:
         raise InvalidArgumentError("name a change: --role, --password or --password-stdin")
-    _check_leader_knows_limits(session.client, body)
     session.client.post(path("swarmd", "users", args[0], "update"), body)
     click.echo(args[0])
-
-
-def _check_leader_knows_limits(client: Client, body: Json) -> None:
-    """Fail if the leader is too old to limit a user to some stacks.
-
-    Such a leader would ignore the limit and give the user all stacks.  It also lacks the route
-    `/swarmd/caller`, so requesting that route is the test.
-    """
-    if body.get("Stacks") or body.get("Grants"):
-        client.get("/swarmd/caller")
 
 
 @command("ls")

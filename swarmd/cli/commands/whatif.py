@@ -54,8 +54,6 @@ def whatif(session: Session, args: list[str], /, **flags: Any) -> None:
     forecast = (
         _fetch_failures(client, change_query) if flags["any_down"] else client.whatif(change_query)
     )
-    if "add" in change_query and "IsExact" not in forecast:
-        raise InvalidArgumentError("the leader's swarmd is too old for --add: upgrade it")
     if flags["json"]:
         click.echo(json.dumps(forecast, indent=4, ensure_ascii=False))
         return
@@ -67,7 +65,7 @@ def whatif(session: Session, args: list[str], /, **flags: Any) -> None:
             if move["Phase"] == "done":
                 route = f"from {move['Source']} to {move['Node']}"
                 click.echo(one_line(f"The data of {move['Slot']} would move {route}."))
-        for warning in forecast.get("Warnings", ()):
+        for warning in forecast["Warnings"]:
             click.echo(one_line(f"Warning: {warning}"))
     if flags["any_down"]:
         heading = "\nIf a host failed after that:\n" if change_query or stacks else ""
@@ -78,17 +76,8 @@ def _fetch_failures(client: PlannedClient, change_query: Mapping[str, str]) -> J
     """Fetch the forecast with all pages of its `Hosts`."""
     query = {**change_query, "any-down": "1"}
     forecast = client.whatif(query)
-    if "Hosts" not in forecast:
-        raise InvalidArgumentError(
-            "the leader's swarmd is too old for --any-down: upgrade it, or ask for each host with "
-            "--down NODE"
-        )
     while after := forecast.pop("Next"):
         page = client.whatif(query | {"after": after})
-        if "Hosts" not in page:
-            raise InvalidArgumentError(
-                "an older manager has become the leader: upgrade all managers"
-            )
         forecast |= {"Hosts": forecast["Hosts"] + page["Hosts"], "Next": page["Next"]}
     return forecast
 
@@ -115,7 +104,7 @@ def _parse_stacks(given: Sequence[str]) -> dict[str, list[str]]:
 
 
 def _describe_totals(forecast: Json) -> Iterator[str]:
-    if forecast["Services"] and "IsExact" in forecast:  # an older leader counts no moves
+    if forecast["Services"]:
         moves = sum(service["Moves"] for service in forecast["Services"])
         waiting = sum(service["Waiting"] for service in forecast["Services"])
         yield from (

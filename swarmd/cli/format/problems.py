@@ -71,7 +71,7 @@ def _list_steps(problem: Json, effects: Sequence[Json]) -> list[str]:
 
 
 def _read_advice(problem: Json) -> Advice:
-    """Return a problem's cause and steps.  An older manager has its steps in the cause's text."""
+    """Return a problem's cause and steps."""
     return decode_advice(problem) or Advice(problem["Cause"])
 
 

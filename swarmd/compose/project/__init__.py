@@ -35,7 +35,6 @@ These modules deal with the paths that a project mounts:
 
 These modules deal with data:
     data           groups the services that share data, and asks the leader for each group's node
-    _old_managers  chooses that node on the client if the leader is too old to answer
     image_volumes  names the volumes that images declare with `VOLUME`
     adoption       decides which anonymous volumes of deployed tasks are kept, and which start empty
     backups        tells which services a scheduled backup stops

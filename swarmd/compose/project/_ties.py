@@ -50,14 +50,6 @@ class Ties:
                 return Obstacle(f"{use.name} cannot stay with a volume", f"remove its {key}")
         return None
 
-    def explain_no_volume(self, uses: Iterable[Use]) -> Obstacle | None:
-        """Return why these services cannot have a volume with the project's files, or None."""
-        if obstacle := self.explain_mobility(uses):
-            return obstacle
-        if not self._swarm.takes_folders():
-            return Obstacle("a node has an older swarmd", "upgrade all nodes")
-        return None
-
     def explain_no_subpath(self, remedy: str) -> Obstacle | None:
         """Return why a node could not mount a subpath, or None if all can."""
         cause = f"the engine of {self._node_without_subpaths} is older than {SUBPATH_ENGINE}"

@@ -53,8 +53,7 @@ def list_task_volumes(swarm: Swarm) -> Iterator[TaskVolume]:
     for volume in swarm.volumes()["Volumes"]:
         if not volume.get("IsAnonymous") or any(swarm.users(volume["Name"])):
             continue
-        # A manager before 0.4 names only running tasks.
-        for task, task_id in volume.get("Tasks", dict.fromkeys(volume["UsedBy"], "")).items():
+        for task, task_id in volume.get("Tasks", {}).items():
             service, _, slot = task.rpartition(".")
             if service in swarm.services:
                 yield TaskVolume(

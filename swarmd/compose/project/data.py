@@ -19,13 +19,11 @@ from swarmd.compose import api
 from swarmd.compose.convert import StackSpecs
 from swarmd.compose.data_notes import pins
 from swarmd.compose.errors import ComposeError
-from swarmd.compose.project import _old_managers
 from swarmd.compose.project.mounts import list_ancestors
 from swarmd.compose.project.protection import link_protected
 from swarmd.errors import ErrorCode, PreconditionError
 from swarmd.lib.advice import Advice, NextStep, decode_advice, merge_steps, name_administrator
 from swarmd.model.containers.container_options import PARTNER_LABELS
-from swarmd.model.features import ROLLOUT_LEVEL
 from swarmd.model.node_names import choose_reference
 from swarmd.model.settings import (
     BACKUP,
@@ -46,7 +44,6 @@ from swarmd.model.storage.home_choice import (
     HomeQuery,
     Obstacle,
     Refusal,
-    StackState,
 )
 from swarmd.model.storage.places import Assumption, Places, assume_places, assume_volumes
 from swarmd.model.storage.protection import Protection
@@ -73,23 +70,21 @@ class Swarm:
     nodes: Mapping[str, api.Node]
     #: `GET /swarmd/volumes`, which asks all nodes, and so is called only if it matters
     volumes: Callable[[], api.VolumeList]
+    #: `GET /swarmd/versions`
+    versions: Callable[[], api.Versions]
+    #: `Places` of `GET /swarmd/stacks/{id}/project`
+    fetch_places: Callable[[], Places]
+    #: `POST /swarmd/stacks/{id}/homes`
+    ask_leader: Callable[[HomeQuery], HomeAnswer]
     #: hostnames or ids of the nodes that, by the user's word, have none of the project's data
     ignored_nodes: Collection[str] = ()
     #: returns why the list would hide a volume of this name from the caller, or "" if it would not
     explain_hidden: Callable[[str], str] = lambda _name: ""
-    #: whether all nodes can keep a project's files in volumes
-    takes_folders: Callable[[], bool] = lambda: False
     #: the last specs of removed services whose images are found only by their ids
     former: Mapping[str, api.ServiceSpec] = field(default_factory=dict)
-    #: `GET /swarmd/versions`; empty if the manager is too old for that
-    versions: Callable[[], api.Versions] = api.Versions
     #: the digests and ids of images that were undone, and are deployed again only after a pull
     undone_images: frozenset[str] = frozenset()
     protection: Protection = field(default_factory=dict)
-    #: `Places` of `GET /swarmd/stacks/{id}/project`; None if the leader is too old for that
-    fetch_places: Callable[[], Places | None] = lambda: None
-    #: `POST /swarmd/stacks/{id}/homes`; None if a manager is too old for that
-    ask_leader: Callable[[HomeQuery], HomeAnswer | None] = lambda _query: None
     #: the changes that the plan treats as already made, such as a take-over's new volumes
     assumptions: tuple[Assumption, ...] = ()
     #: for each volume's name, the specs in `services` that mount the volume
@@ -105,17 +100,14 @@ class Swarm:
     @property
     def places(self) -> Places:
         """Where the homes and the old copies are."""
-        places = self.fetch_places() or _old_managers.read_places(self.nodes)
-        return assume_places(places, self.assumptions)
+        return assume_places(self.fetch_places(), self.assumptions)
 
     def assume(self, assumptions: Sequence[Assumption]) -> "Swarm":
         """Return the swarm as it will be after a take-over or an adoption."""
         listed = assume_volumes(self.volumes(), assumptions)
         return replace(self, volumes=lambda: listed, assumptions=(*self.assumptions, *assumptions))
 
-    def choose_homes(
-        self, stack: str, wanted: Sequence[DataGroup], services: Collection[str]
-    ) -> HomeAnswer:
+    def choose_homes(self, wanted: Sequence[DataGroup], services: Collection[str]) -> HomeAnswer:
         """Ask the leader for each group's node.  `services` names all services of the project."""
         query = HomeQuery(
             groups=tuple(wanted),
@@ -123,14 +115,7 @@ class Swarm:
             ignored_nodes=tuple(filter(self.is_ignored, self.nodes)) if self.ignored_nodes else (),
             assumptions=self.assumptions,
         )
-        if answer := self.ask_leader(query):
-            return answer
-        state = StackState(stack, self.nodes.keys(), self.services.values(), self.places)
-        return _old_managers.answer_query(query, state, self.volumes)
-
-    def has_safeguards(self) -> bool:
-        """Whether the swarm knows guarded deployments and pull policies."""
-        return self.versions().get("FeatureLevel", 0) >= ROLLOUT_LEVEL
+        return self.ask_leader(query)
 
     def advise_on_doubt(self, volume: str, node_ids: Collection[str]) -> Advice | None:
         """Return why one of these nodes may have a volume that the list lacks, or None if none can."""
@@ -156,7 +141,7 @@ class Swarm:
                 f"go on without {name}, if it never had this project's data",
                 "any data that it has stays behind",
             )
-            remark, restores = _read_advice(node)
+            remark, restores = decode_advice(node) or Advice("")
             cause = f"{name} may have {what}, and gave no list ({node['Error']})"
             steps = merge_steps((*self._advise_reaching(node_id, name), *restores, ignore))
             return Advice(". ".join(filter(None, (cause, remark))), steps)
@@ -315,7 +300,7 @@ def groups(specs: StackSpecs, swarm: Swarm, chosen: Collection[str]) -> list[Gro
             placings.append(_GroupPlacement(specs, swarm, sorted(members), group_stores, chosen))
     if not placings:
         return []
-    answer = swarm.choose_homes(specs.stack, [item.describe() for item in placings], services)
+    answer = swarm.choose_homes([item.describe() for item in placings], services)
     return [
         placing.accept(choice, answer.missing)
         for placing, choice in zip(placings, answer.choices, strict=True)
@@ -730,11 +715,6 @@ class _GroupPlacement:
         )
 
 
-def _read_advice(missing: Mapping[str, object]) -> Advice:
-    """Return how to restore a silent node's data.  Managers before 0.6 send only a plain text."""
-    return decode_advice(missing) or Advice(str(missing.get("Advice", "")))
-
-
 def _advise_on_silent_home(swarm: Swarm, silent: set[str]) -> Advice:
     missing = {node["NodeID"]: node for node in swarm.volumes()["Missing"]}
     answering = {swarm.names({key}) for key in swarm.nodes.keys() - missing.keys()}
@@ -748,7 +728,7 @@ def _advise_on_silent_home(swarm: Swarm, silent: set[str]) -> Advice:
                 NextStep(purpose, ("swarmd", "node", "rm", node_id), needs_administrator=True)
             )
         steps.append(NextStep(f"start {name} again, or mend its network"))
-        advice = _read_advice(missing.get(node_id, {}))
+        advice = decode_advice(missing.get(node_id)) or Advice("")
         remarks.append(advice.cause)
         steps += advice.steps
     steps.append(NextStep("learn how to remove a lost node", ("swarmd", "doctor")))

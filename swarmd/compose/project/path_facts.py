@@ -249,7 +249,7 @@ class PathFacts:
         return is_part and not (self.is_file(tree) and self.is_upload(tree))
 
     def _find_obstacle(self, tree: Tree) -> Obstacle | None:
-        obstacle = self.ties.explain_no_volume(tree.uses)
+        obstacle = self.ties.explain_mobility(tree.uses)
         if obstacle or not self.is_file(tree):
             return obstacle
         return self.ties.explain_no_subpath("mount its folder")
@@ -258,7 +258,7 @@ class PathFacts:
         """Return why a path's services cannot mount it as a subpath, or None if they can."""
         if tree.is_payload and (use := next(filter(self._has_template, tree.uses), None)):
             return Obstacle(f"a template of {use.name} may need it", "remove that")
-        return self.ties.explain_no_volume(tree.uses) or self.ties.explain_no_subpath("upgrade it")
+        return self.ties.explain_mobility(tree.uses) or self.ties.explain_no_subpath("upgrade it")
 
     def _has_template(self, use: Use) -> bool:
         return any(

@@ -30,7 +30,6 @@ from swarmd.compose.project.trees import find_roots
 from swarmd.errors import PreconditionError
 from swarmd.lib.advice import NextStep, chain_steps
 from swarmd.lib.printable import one_line
-from swarmd.model.features import HANDOVER_LEVEL
 from swarmd.model.settings import home_label, is_sticky
 from swarmd.model.storage.folders import (
     FILE_SUFFIX,
@@ -43,11 +42,6 @@ from swarmd.model.storage.take_over import Copy, Installation
 from swarmd.model.storage.volumes import expand_slot, home_slot
 from swarmd.model.storage.writers import advise_stopping_compose, describe_source, is_within
 from swarmd.ports.compose import ComposeContainer, ComposeMount
-
-
-def has_handovers(swarm: Swarm) -> bool:
-    """Whether the leader carries out take-overs, and can set the swarm's earlier copies aside."""
-    return swarm.versions().get("FeatureLevel", 0) >= HANDOVER_LEVEL
 
 
 def _list_live_copies(swarm: Swarm, volume: str) -> set[str]:
@@ -267,7 +261,7 @@ class Origin:
             node_id=self.node_id,
             homes=tuple(sorted(homes)),
             created=tuple(sorted(names - {use.mount.source for use in uses})),
-            claimed=tuple(sorted(names)) if has_handovers(swarm) else (),
+            claimed=tuple(sorted(names)),
         )
         assumed = swarm.assume([assumption])
         listed = assumed.volumes().copy()
@@ -394,14 +388,6 @@ class Origin:
             raise self.refuse(
                 f"the writable file {use.title} needs Engine {SUBPATH_ENGINE}: upgrade that. If the "
                 "file is only read, add :ro"
-            )
-        is_other_volume = copy.volume != use.mount.source
-        if is_other_volume and swarm.copies(copy.volume) and not has_handovers(swarm):
-            raise self.refuse(
-                f"volume {copy.volume} exists already, and may have newer data than {use.title}"
-            ).with_steps(
-                NextStep("to go on with Compose's data, first upgrade all managers"),
-                self.advise_choosing_swarm(swarm),
             )
         for writer in self._list_foreign_writers(swarm):
             is_shared = any(is_within(source, use.mount.source) for source in writer["Sources"])

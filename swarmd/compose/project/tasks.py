@@ -27,7 +27,6 @@ from swarmd.model import settings
 from swarmd.model.containers.task_api import is_engine_socket
 from swarmd.model.deployment.project import COMPOSE, DOMAIN_NAME, START_DEADLINE
 from swarmd.model.deployment.rollout import HEALTH_WAIT
-from swarmd.model.features import DOMAIN_NAME_LEVEL
 from swarmd.model.settings import autoscaled_hint, is_autoscaled
 from swarmd.model.storage.home_choice import DataGroup, GroupVolume
 from swarmd.model.storage.operation import INCOMING_INFIX, KEPT_SUFFIX
@@ -46,7 +45,6 @@ _ADDRESS_REMEDIES = {
 #: The subnet of such a network is a real one, whose other machines keep their addresses.
 _LAN_DRIVERS = ("macvlan", "ipvlan")
 _DISCOVERY_LABEL = re.compile(r"traefik\.|caddy(_\d+)?(\.|$)")
-_UPGRADE = "upgrade swarmd on all managers, then run `swarmd up` again"
 _SCALE = re.compile(r"(.+)=([0-9]{1,9})")
 
 
@@ -85,42 +83,20 @@ def add_compose_labels(loaded: Loaded) -> Loaded:
     return loaded
 
 
-def drop_optional_waits(loaded: Loaded) -> Loaded:
-    """Drop the optional dependencies, with a note, because older managers would refuse them."""
-    loaded = _copy_model(loaded)
-    notes = list(loaded.notes)
-    for name, service in loaded.model["services"].items():
-        if optional := service.pop("optional", None):
-            waits = service["waits_for"].items()
-            service["waits_for"] = {
-                dependency: condition
-                for dependency, condition in waits
-                if dependency not in optional
-            }
-            why = f"tasks do not wait for optional dependencies: {_UPGRADE}"
-            notes.append(loaded.place("services", name, "depends_on").remark(Severity.IGNORED, why))
-    return replace(loaded, notes=tuple(notes))
-
-
-def add_domain_names(loaded: Loaded, level: int) -> Loaded:
-    """Turn each `domainname` into a label.  Add a note instead if the managers would refuse it.
-
-    `level` is the managers' feature level, which rises with the version of swarmd.
-    """
+def add_domain_names(loaded: Loaded) -> Loaded:
+    """Turn each `domainname` into a label.  Add a note instead if it is no valid domain."""
     loaded = _copy_model(loaded)
     notes = list(loaded.notes)
     for name, service in loaded.model["services"].items():
         if not (domain := service.get("domainname")):
             continue
-        if level < DOMAIN_NAME_LEVEL:
-            why = f"tasks do not get it: {_UPGRADE}"
-        elif not settings.value({DOMAIN_NAME: domain}, DOMAIN_NAME):
-            why = "write a domain of at most 64 characters, such as example.com"
-        else:
+        if settings.value({DOMAIN_NAME: domain}, DOMAIN_NAME):
             labels = service.setdefault("deploy", {}).setdefault("labels", {})
             labels.setdefault(DOMAIN_NAME, domain)
-            continue
-        notes.append(loaded.place("services", name, "domainname").remark(Severity.UNSUPPORTED, why))
+        else:
+            why = "write a domain of at most 64 characters, such as example.com"
+            place = loaded.place("services", name, "domainname")
+            notes.append(place.remark(Severity.UNSUPPORTED, why))
     return replace(loaded, notes=tuple(notes))
 
 
@@ -186,7 +162,7 @@ def _find_data_nodes(loaded: Loaded, stack: str, swarm: Swarm) -> set[str]:
         return set()
     group = DataGroup(volumes=tuple(GroupVolume(name=name) for name in sorted(names)))
     services = [name_in(stack, name) for name in loaded.model["services"]]
-    (choice,) = swarm.choose_homes(stack, [group], services).choices
+    (choice,) = swarm.choose_homes([group], services).choices
     return set[str]().union(*choice.volumes.values())
 
 

@@ -48,8 +48,6 @@ def _find_only_origin(facts: Facts, stack: str, swarm: Swarm) -> Origin | None:
     Even after a take-over, Compose's stopped containers show which host paths they mounted.
     """
     answer = facts.find_installations(stack)
-    if not answer:
-        return None
     node_ids = answer["Installations"].keys() & swarm.nodes.keys()
     if len(node_ids) != 1:
         return None

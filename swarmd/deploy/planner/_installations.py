@@ -26,11 +26,9 @@ from swarmd.model.storage.take_over import Installation, Phase
 
 
 def _read_installations(
-    response: answers.Installations | None, stack: str, swarm: Swarm
+    response: answers.Installations, stack: str, swarm: Swarm
 ) -> tuple[list[Origin], Mapping[str, str]]:
     """Return the project's Compose installations, and why each skipped node was not searched."""
-    if response is None:
-        return [], dict.fromkeys(swarm.nodes, "this manager is too old to ask it: upgrade swarmd")
     missing = {key: reason for key, reason in response["Missing"].items() if key in swarm.nodes}
     return _make_origins(response["Installations"], stack, swarm), missing
 
@@ -108,9 +106,8 @@ def check_installations(
         return
     response = facts.find_installations(stack)
     origins, unsearched_nodes = _read_installations(response, stack, swarm)
-    if response:
-        for origin in _make_origins(response.get("Removed", {}), stack, swarm):
-            _check_diverged(facts, origin, loaded, swarm, new_services)
+    for origin in _make_origins(response.get("Removed", {}), stack, swarm):
+        _check_diverged(facts, origin, loaded, swarm, new_services)
     if not swarm.services and (origins or _has_old_copies(swarm, stack)):
         _check_returned(facts, stack, origins, swarm)
     for origin in origins:
@@ -239,7 +236,7 @@ def _check_unsearched(
 ) -> Iterator[str]:
     """Refuse or warn if a node that was not searched may have the project's Compose data.
 
-    An older node reports only the names of the containers that use its volumes.
+    If the node has listed its volumes, the names of their containers give that away.
     """
     node_id, reason = node
     host = swarm.names({node_id})

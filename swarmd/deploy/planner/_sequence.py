@@ -66,14 +66,12 @@ def list_preparations(plan: Plan) -> Iterator[Preparation]:
         if plan.shared:
             yield from list_overlays(plan.shared)
             yield from list_overlay_waits(plan.shared)
-        starts_on_leader = take_over.is_led and not take_over.is_resumed
-        if starts_on_leader and (request := take_over.describe_release()):
+        if not take_over.is_resumed and (request := take_over.describe_release()):
             yield ReleaseCopies(node_id=take_over.origin.node_id, request=request)
     if plan.needs_build:
         services = plan.data.files.loaded.written["services"]
         yield BuildImages(services=tuple(name for name in services if "build" in services[name]))
-    if plan.rollout.images:
-        yield from list_pulls(plan.rollout.images)
+    yield from list_pulls(plan.rollout.images)
 
 
 def list_overlays(shared: SharedNetworks) -> Iterator[CreateOverlay]:
@@ -226,7 +224,6 @@ def plan_specs(plan: Plan) -> WriteSpecs:
         services=tuple(plan.specs.services),
         digest=_compute_digest(plan.specs),
         prune=plan.request.remove_orphans,
-        resolve_image=str(plan.rollout.resolve_image),
         lookups=dict(plan.list_lookups()),
         restarted=plan.list_recreated() | plan.folders.restarted,
     )

@@ -112,7 +112,6 @@ class WriteSpecs(_Step, frozen=True, kw_only=True):
     digest: str
     #: `Options` explains this field and the following ones
     prune: bool
-    resolve_image: str
     lookups: Mapping[str, str]
     restarted: frozenset[str]
 

@@ -152,9 +152,9 @@ def _describe_writer(writer: api.Writer, source: str, host: str) -> str:
 
 
 def _find_users(volume: str, users: list[str], host: str) -> Iterator[_Obstacle]:
-    """Yield an obstacle for each foreign container that uses the volume on an older node.
+    """Yield an obstacle for each foreign container that uses the volume.
 
-    An older swarmd does not tell readers from writers.  If a task uses the volume too, the
+    This is for a node that has not listed its writers in time.  If a task uses the volume too, the
     container may be a sidecar, so that obstacle is only a warning.
     """
     foreign = [user for user in users if not _TASK_NAME.fullmatch(user)]

@@ -22,9 +22,6 @@ class Facts(Protocol):
     def is_limited(self) -> bool:
         """Whether the caller has less than an administrator's rights."""
 
-    def fetch_versions(self) -> api.Versions:
-        """Return the same as `Swarm.versions`, for a caller that has no `Swarm` object."""
-
     def fetch_hostname(self) -> str:
         """Return the hostname of the manager that answers."""
 
@@ -66,10 +63,10 @@ class Facts(Protocol):
     def inspect_folder(self, volume: str, node_id: str, query: FolderQuery) -> Entries:
         """Return what a folder's volume has at the query's paths."""
 
-    def find_installations(self, stack: str) -> answers.Installations | None:
-        """Return where Docker Compose has the project, or None if the manager is too old to know."""
+    def find_installations(self, stack: str) -> answers.Installations:
+        """Return where Docker Compose has the project."""
 
-    def watch_installations(self, stack: str) -> Iterable[answers.Installations | None]:
+    def watch_installations(self, stack: str) -> Iterable[answers.Installations]:
         """Yield the result of `find_installations` now, and again after each pause.
 
         The iteration stops when an earlier take-over must have ended.

@@ -46,7 +46,6 @@ from swarmd.deploy.planner.folder_plans import (
 )
 from swarmd.errors import InvalidArgumentError, PreconditionError
 from swarmd.lib.printable import one_line
-from swarmd.model.features import FOLDERS_LEVEL
 from swarmd.model.storage.folders import STORE_SUFFIX, UNKNOWN_VERSION, find_versions
 from swarmd.model.storage.merge import Entries, FolderQuery, FolderState
 from swarmd.model.storage.volumes import expand_slot, volumes
@@ -62,11 +61,10 @@ class FolderPlanner:
         items: the plan for each folder.
     """
 
-    def __init__(  # noqa: PLR0913 - all that the outcome depends on
+    def __init__(
         self,
         facts: Facts,
         plan: DataPlan,
-        levels: api.Versions,
         *,
         keep: Sequence[str] = (),
         overwrite: Sequence[str] = (),
@@ -75,13 +73,11 @@ class FolderPlanner:
     ) -> None:
         """Scan the folders, and plan their versions.  Raises SwarmError.
 
-        `levels` is the answer of `GET /swarmd/versions`.  `keep` and `overwrite` are paths relative
-        to the project's folder.  `adopted` are the volumes that a take-over fills, and `checkouts`
-        names the folder from which it fills each.
+        `keep` and `overwrite` are paths relative to the project's folder.  `adopted` are the volumes
+        that a take-over fills, and `checkouts` names the folder from which it fills each.
         """
         self.facts = facts
         self._swarm = plan.swarm
-        self._levels = levels
         self._project = Path(plan.files.loaded.folder)
         self._adopted = adopted
         self._checkouts = checkouts or {}
@@ -165,12 +161,7 @@ class FolderPlanner:
         needs_version = scan.has_files or parts or has_store
         is_blocked = item.obstacle and not item.is_new
         if not needs_version or is_blocked:
-            if (
-                group
-                and item.obstacle
-                and not deployed_versions
-                and (has_store or swarm.takes_folders())
-            ):
+            if group and item.obstacle and not deployed_versions:
                 # If the spec named no version, the node would take the deployment for a rollback.
                 item.version = UNKNOWN_VERSION
             return item
@@ -244,10 +235,6 @@ class FolderPlanner:
         """Return why no files can be sent to the node of this group of services, or ""."""
         if group is None:
             return "each node has a volume of its own: to upload the files, mount them with :ro"
-        node = self._levels.get("Nodes", {}).get(group.node_id, self._levels)
-        is_old = any(level.get("FeatureLevel", 0) < FOLDERS_LEVEL for level in (self._levels, node))
-        if is_old or not (group.node_id or self._swarm.takes_folders()):
-            return "a node has an older swarmd: upgrade all nodes, then run `swarmd up` again"
         if not group.node_id:
             if self._swarm.is_lost(group.owner):
                 return f"{group.owner} has lost its node: run `swarmd up` again when it has one"

@@ -10,7 +10,6 @@ from swarmd.compose import api
 from swarmd.compose.project.data import Swarm
 from swarmd.deploy.planner.facts import Facts
 from swarmd.errors import PreconditionError
-from swarmd.model.features import GENERATED_SECRETS_LEVEL
 from swarmd.model.generators import JWT_PREFIX
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.storage.volumes import volumes
@@ -28,8 +27,6 @@ def check_generated(
     generators = specs.secrets.generators
     if not generators:
         return
-    if facts.fetch_versions().get("FeatureLevel", 0) < GENERATED_SECRETS_LEVEL:
-        raise PreconditionError("generated secrets need swarmd 0.4: upgrade all managers")
     needed_generators = {
         name: generator
         for name, generator in generators.items()

@@ -36,7 +36,7 @@ from swarmd.deploy.planner.tasks import TaskPlan
 from swarmd.errors import ErrorCode, PreconditionError
 from swarmd.lib.printable import one_line
 from swarmd.model.deployment.project import COMPOSE, read_adopted_paths
-from swarmd.model.features import IMAGE_VOLUMES_LEVEL, LEVEL_0_7
+from swarmd.model.features import LEVEL_0_7
 from swarmd.model.names import BUILT, is_image, tagged_image
 from swarmd.model.settings import is_sticky
 from swarmd.model.storage.moved_volumes import describe_moved_volume, is_nested
@@ -59,8 +59,6 @@ def look_up_volumes(
 
     A service is left out if its image is built, or if none of its nodes has the image.
     """
-    if not swarm.has_safeguards():
-        return {}
     paths = {}
     for short_name, service in loaded.model["services"].items():
         name = name_in(stack, short_name)
@@ -130,9 +128,6 @@ class VolumePlanner:
             name_in(plan.stack, name) for name in plan.files.loaded.model["services"]
         }
         self._anonymous_volumes = list(adoption.list_task_volumes(plan.swarm))
-        self._on_old_nodes = {
-            old.service for old in self._anonymous_volumes if self._is_node_too_old(old.node_id)
-        }
         self._declared_by_short_name = declared
         self._declared = {name_in(self._stack, name): paths for name, paths in declared.items()}
         #: the deployed specs, and the last ones of the services that `down` has left volumes of
@@ -178,11 +173,11 @@ class VolumePlanner:
         )
         self._warnings = naming.warnings
         self._left_to_leader = naming.left_to_leader
-        # An anonymous volume cannot be adopted on a node with an older swarmd, or for a service
-        # that is not being deployed.  Such a service keeps only the mounts that it already has.
+        # An anonymous volume cannot be adopted for a service that is not being deployed.  Such a
+        # service keeps only the mounts that it already has.
         kept = {}
         for name, wanted_paths in naming.kept.items():
-            can_adopt = name in self._selected_services and name not in self._on_old_nodes
+            can_adopt = name in self._selected_services
             if kept_paths := [
                 path for path in wanted_paths if can_adopt or path in self._find_kept_mounts(name)
             ]:
@@ -248,7 +243,7 @@ class VolumePlanner:
 
         It knows neither undeclared data, nor the volumes of Compose's containers.
         """
-        versions = self._tasks.versions
+        versions = self._swarm.versions()
         levels = (versions, *versions.get("Nodes", {}).values())
         if self._is_take_over or any(level.get("FeatureLevel", 0) < LEVEL_0_7 for level in levels):
             return set()
@@ -309,11 +304,6 @@ class VolumePlanner:
         spec = self._swarm.services.get(name)
         return find_kept(self._stack, spec) if spec else {}
 
-    def _is_node_too_old(self, node_id: str) -> bool:
-        versions = self._tasks.versions
-        levels = (versions, versions.get("Nodes", {}).get(node_id, {}))
-        return any(level.get("FeatureLevel", 0) < IMAGE_VOLUMES_LEVEL for level in levels)
-
     def _must_preserve(self, name: str, specs: compose.StackSpecs) -> bool:
         """Return whether the service's anonymous volumes must be kept.
 
@@ -372,11 +362,6 @@ class VolumePlanner:
     def warnings(self) -> list[str]:
         """Return the plan's warnings."""
         texts = [text for name, text in self._warnings.items() if name in self._selected_services]
-        if names := self._format_names(self._on_old_nodes & self._selected_services):
-            texts.append(
-                f"A restart empties the anonymous volumes of {names}: upgrade swarmd on all nodes, "
-                "then run `swarmd up` again"
-            )
         emptied = self._list_emptied_services(self.plan.kept) & self._selected_services
         emptied -= self.adopters
         if names := self._format_names(emptied):
@@ -496,25 +481,6 @@ class VolumePlanner:
                     f"{short_name} would start without volume {min(unmounted)}, because no node could read "
                     "its image: run `swarmd up` again when its node can pull that, or list the "
                     "volume's path under the service's `volumes`"
-                )
-
-    def check_replaced(self, forecast: Callable[[], answers.Outcome]) -> None:
-        """Raise PreconditionError if the deployment would lose an anonymous volume.
-
-        That happens if a task is replaced on a node whose swarmd is too old to adopt the volume.
-        """
-        for old in self._anonymous_volumes:
-            must_preserve = old.service in self._selected_services and self._must_preserve(
-                old.service, self._specs
-            )
-            if (
-                must_preserve
-                and self._is_node_too_old(old.node_id)
-                and old.service in _find_replaced(forecast())
-            ):
-                raise PreconditionError(
-                    f"{old.service} would lose its anonymous volume {old.volume[:12]}: upgrade swarmd "
-                    f"on {self._swarm.names({old.node_id})} and on all managers, then run `swarmd up` again"
                 )
 
     def select_adoptions(

@@ -377,7 +377,6 @@ def plan_project(
         folders = FolderPlanner(
             facts,
             data,
-            tasks.versions,
             keep=request.keep_files,
             overwrite=request.overwrite_files,
             adopted=take_over.adopted if take_over else (),
@@ -406,7 +405,7 @@ def plan_project(
         facts, specs, warn, is_take_over=take_over is not None, supplied=request.supplied_secrets
     )
     with explain_refusal(data):
-        rollout = plan_rollout(facts, data, specs, request.pull, warn)
+        rollout = plan_rollout(facts, data, specs, request.pull)
     return Plan(
         project=project,
         request=request,
@@ -483,8 +482,6 @@ def _plan_take_over(
         return loaded, binds, None
     if facts.is_limited():
         raise PreconditionError("a take-over reads a host's folders: it needs the role administer")
-    if not swarm.has_safeguards():
-        raise PreconditionError("a take-over needs swarmd 0.4: upgrade all managers")
     is_published = functools.partial(_is_published, facts, request)
     origin = find_origin(facts, stack, swarm, request.node, warn)
     loaded, binds = plan_binds(facts, stack, loaded, swarm, origin)
@@ -538,8 +535,6 @@ def plan_pull(facts: Facts, project: Project, request: Request) -> ImagePlanner:
     loaded, _ = project.load(request.profiles, request.names)
     selected_names = chosen(loaded, request.names, with_dependencies=request.with_dependencies)
     swarm = facts.look_at(project.name, request.ignored_nodes)
-    if not swarm.has_safeguards():
-        raise PreconditionError("the managers are too old for this: use `swarmd up --pull always`")
     loaded = _prefer_pulls(facts, project.name, loaded, swarm, request)
     loaded, binds = plan_binds(facts, project.name, loaded, swarm)
     loaded = binds.pin_services(plan_tasks(facts, project.name, loaded, swarm, ()).loaded)

@@ -19,7 +19,7 @@ from swarmd.compose.convert import IMAGE_LABEL
 from swarmd.compose.dialects.relations import name_in
 from swarmd.compose.notes import Remark
 from swarmd.compose.project.data import Swarm
-from swarmd.compose.project.take_over import Origin, Use, has_handovers
+from swarmd.compose.project.take_over import Origin, Use
 from swarmd.compose.selection import chosen
 from swarmd.deploy.planner._builds import replace_builds
 from swarmd.deploy.planner.data import DataPlan
@@ -56,8 +56,6 @@ class TakeOver:
         self._current_swarm = swarm
         #: whether an earlier attempt has handed the data over, and only the deployment is left
         self.is_resumed = origin.installation.phase.is_committed
-        #: whether the swarm's leader carries out the take-over, and not this client
-        self.is_led = has_handovers(swarm)
         #: the short names of the services that have containers under Compose
         self._service_names = [
             name for name in loaded.model["services"] if origin.list_replicas(name)
@@ -236,9 +234,7 @@ class TakeOver:
         return Order(
             run=os.urandom(12).hex(),
             containers=tuple(container.id for container in self.origin.installation.containers),
-            copies=tuple(
-                structs.replace(copy, may_replace=self.is_led) for _, copy in self._copies
-            ),
+            copies=tuple(structs.replace(copy, may_replace=True) for _, copy in self._copies),
             networks=tuple(self.networks),
             dependencies={
                 name: tuple(sorted(chosen(self.loaded, [name], with_dependencies=True) - {name}))
@@ -301,7 +297,7 @@ def find_former_specs(
     services = loaded.model["services"]
     tags = {name_in(stack, name): service.get("image", "") for name, service in services.items()}
     missing = tags.keys() - swarm.services.keys()
-    if not (missing and swarm.has_safeguards()):
+    if not missing:
         return {}
     return {
         name: spec
@@ -343,7 +339,7 @@ def _describe_writes(container: ComposeContainer) -> str:
     """Return the warning for a container's files outside its mounts, or "" if it has none."""
     advice = "If they are data, first copy them into a volume: each task starts without them"
     if (writes := container.writes) is None or writes.error:
-        cause = writes.error if writes else "its node did not tell in time, or is too old"
+        cause = writes.error if writes else "its node did not tell in time"
         return one_line(
             f"It is not known whether {container.name} has files outside volumes ({cause}). {advice}"
         )

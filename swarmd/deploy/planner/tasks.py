@@ -15,7 +15,6 @@ from swarmd.compose.project.data import Swarm
 from swarmd.deploy import answers
 from swarmd.deploy.planner.facts import Facts
 from swarmd.model.deployment.project import COMPOSE, DOMAIN_NAME, START_DEADLINE
-from swarmd.model.features import COMPOSE_LEVEL, DOMAIN_NAME_LEVEL, OPTIONAL_DEPENDENCIES_LEVEL
 from swarmd.model.settings import ONE_SHOT
 
 
@@ -28,8 +27,6 @@ class TaskPlan:
     swarm: Swarm
     #: the hosts that `--node` selects
     hostnames: Collection[str]
-    #: the versions and feature levels of the swarm and its nodes, from `GET /swarmd/versions`
-    versions: api.Versions
     #: the state of each selected service that is already deployed, as the leader reports it, by
     #: name
     progress: Mapping[str, answers.Verdict]
@@ -133,28 +130,6 @@ class TaskPlan:
         """Yield a warning for each way in which tasks will not behave like Compose's containers."""
         yield from project_tasks.warn_of_sockets(specs.services, self.swarm)
         yield from filter(None, self.stopped.values())
-        nodes = self.versions.get("Nodes", {})
-        old_node_ids = {
-            key for key in nodes.keys() & self.swarm.nodes.keys() if _is_too_old(nodes[key])
-        }
-        if _is_too_old(self.versions):
-            yield (
-                "Tasks keep a swarm's names and health checks, and stopped servers stay so: "
-                "upgrade swarmd on all managers, then run `swarmd up` again"
-            )
-        elif old_node_ids:
-            yield (
-                f"Tasks on {self.swarm.names(old_node_ids)} keep a swarm's names and health checks: "
-                "upgrade swarmd there"
-            )
-        if any(DOMAIN_NAME in spec["Labels"] for spec in specs.services.values()):
-            node_ids = nodes.keys() & self.swarm.nodes.keys()
-            if old_node_ids := {
-                node_id
-                for node_id in node_ids
-                if nodes[node_id].get("FeatureLevel", 0) < DOMAIN_NAME_LEVEL
-            }:
-                yield f"Tasks on {self.swarm.names(old_node_ids)} get no `domainname`: upgrade swarmd there"
 
     def _format_names(self, names: Collection[str]) -> str:
         return ", ".join(sorted(name.removeprefix(f"{self.stack}_") for name in names))
@@ -163,10 +138,6 @@ class TaskPlan:
 def _is_global_behind_mesh(spec: api.ServiceSpec) -> bool:
     ports = spec.get("EndpointSpec", {}).get("Ports", ())
     return "Global" in spec["Mode"] and any(port.get("PublishMode") != "host" for port in ports)
-
-
-def _is_too_old(versions: api.Versions) -> bool:
-    return versions.get("FeatureLevel", 0) < COMPOSE_LEVEL
 
 
 def plan_tasks(  # noqa: PLR0913 - all that the outcome depends on
@@ -188,23 +159,17 @@ def plan_tasks(  # noqa: PLR0913 - all that the outcome depends on
     hostnames = project_tasks.choose_nodes(loaded, stack, swarm, node)
     loaded = project_tasks.scale_services(loaded, stack, scales)
     loaded = project_tasks.pin_services(loaded, swarm, hostnames)
-    versions = swarm.versions()
+    loaded = project_tasks.add_compose_labels(project_tasks.add_domain_names(loaded))
     progress = {}
-    level = versions.get("FeatureLevel", 0)
-    loaded = project_tasks.add_domain_names(loaded, level)
-    if level < OPTIONAL_DEPENDENCIES_LEVEL:
-        loaded = project_tasks.drop_optional_waits(loaded)
-    if not _is_too_old(versions):
-        loaded = project_tasks.add_compose_labels(loaded)
-        if deployed := {name_in(stack, name) for name in names} & swarm.services.keys():
-            verdicts = facts.list_verdicts(stack)
-            progress = {status["Name"]: status for status in verdicts if status["Name"] in deployed}
+    if deployed := {name_in(stack, name) for name in names} & swarm.services.keys():
+        verdicts = facts.list_verdicts(stack)
+        progress = {status["Name"]: status for status in verdicts if status["Name"] in deployed}
     stopped = {
         name: _explain_obstacle(swarm, name)
         for name, status in progress.items()
         if status.get("StoppedSlots")
     }
-    return TaskPlan(loaded, stack, swarm, set(hostnames.values()), versions, progress, stopped)
+    return TaskPlan(loaded, stack, swarm, set(hostnames.values()), progress, stopped)
 
 
 def _explain_obstacle(swarm: Swarm, name: str) -> str:

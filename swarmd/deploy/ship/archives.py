@@ -52,20 +52,16 @@ def config_of(inspected: Json) -> bytes:
     return json.dumps(present, sort_keys=True, separators=(",", ":")).encode()
 
 
-def write_archive(
-    target: IO[bytes], config: bytes, saved: Path | None, known: int, *, is_zstd: bool = False
-) -> None:
+def write_archive(target: IO[bytes], config: bytes, saved: Path | None, known: int) -> None:
     """Call `write_layers` with the layers in the output of `docker save`, except the lowest `known`."""
     layers = _read_saved(saved, layers_of(config), known) if saved else ()
-    write_layers(target, config, layers, is_zstd=is_zstd)
+    write_layers(target, config, layers)
 
 
-def write_layers(
-    target: IO[bytes], config: bytes, layers: Iterable[IO[bytes]], *, is_zstd: bool = False
-) -> None:
-    """Write the config and these uncompressed layers as a tar, compressed by gzip or zstd."""
+def write_layers(target: IO[bytes], config: bytes, layers: Iterable[IO[bytes]]) -> None:
+    """Write the config and these uncompressed layers as a tar, compressed by zstd."""
     with (
-        _open_compressor(target, is_zstd=is_zstd) as zipped,
+        zstd.ZstdFile(target, "wb", options=_choose_zstd_options()) as zipped,
         tarfile.TarFile(
             fileobj=zipped, mode="w", format=tarfile.PAX_FORMAT, copybufsize=_COPY_BYTES
         ) as archive,
@@ -73,12 +69,6 @@ def write_layers(
         _add_member(archive, "config", io.BytesIO(config))
         for number, layer in enumerate(layers):
             _add_member(archive, str(number), layer)
-
-
-def _open_compressor(target: IO[bytes], *, is_zstd: bool) -> gzip.GzipFile | zstd.ZstdFile:
-    if is_zstd:
-        return zstd.ZstdFile(target, "wb", options=_choose_zstd_options())
-    return gzip.GzipFile("", "wb", compresslevel=1, fileobj=target)
 
 
 def make_zstd_compressor() -> zstd.ZstdCompressor:

@@ -3,9 +3,8 @@
 import time
 from collections.abc import Sequence
 
-from swarmd.client.http import ApiError, Client, path
+from swarmd.client.http import Client, path
 from swarmd.engine.built import count_known
-from swarmd.errors import ErrorCode, PreconditionError
 
 #: How long an answer is reused.  A fully cached build takes less time.  During a longer build, the
 #: manager may prune images or be replaced.
@@ -23,8 +22,6 @@ class KnownLayers:
         self._client = client
         self._target = path("swarmd", "stacks", stack, "layers")
         self._chains: set[str] = set()
-        #: Whether the manager accepts zstd.  A manager before 0.5 reads only gzip.
-        self.reads_zstd = False
         self._fetched_at = 0.0
         self._is_outdated = False
         self._fetch()
@@ -38,14 +35,6 @@ class KnownLayers:
         return known_count
 
     def _fetch(self) -> None:
-        try:
-            answer = self._client.get(self._target)
-        except ApiError as error:
-            if error.code is not ErrorCode.UNKNOWN_CALL:
-                raise
-            raise PreconditionError(
-                f"the daemon at {self._client.host} takes no built images: upgrade swarmd on all managers"
-            ) from error
+        answer = self._client.get(self._target)
         self._chains = set(answer["Chains"])
-        self.reads_zstd = "zstd" in answer.get("Compressions", ())
         self._fetched_at = time.perf_counter()

@@ -45,6 +45,7 @@ def fetch_layers(
         raise PreconditionError("your engine is in a virtual machine")
     receiver = Receiver(layers, known)
     engine = Client(host, _SILENCE_TIMEOUT_S)
+    engine.checks_version = False
     cleanup.callback(receiver.close_files)
     cleanup.enter_context(receiver.serve())
     _check_loopback(host, receiver)

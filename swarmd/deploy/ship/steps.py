@@ -237,7 +237,7 @@ class _Shipper:
             ) from error
         sent = f"{len(layers) - known_count} of {len(layers)} layers, {_format_size(size)}"
         where = f"kept on {', '.join(answer['Nodes'])}" if answer["Nodes"] else "not copied yet"
-        if copies and answer.get("NeedsCopies"):  # a manager before 0.4 copies at once
+        if copies and answer.get("NeedsCopies"):
             copies.add(service, name)
             where = "copies follow" if has_new_layers else ""
         details = filter(None, (sent if has_new_layers else "no new layer", where))
@@ -272,7 +272,6 @@ class _Shipper:
         self, query: Mapping[str, str], config: bytes, image: Json, known_count: int
     ) -> tuple[int, Json]:
         """Upload the image, and return the number of bytes sent and the manager's answer."""
-        is_zstd = self._known_layers.reads_zstd
         with (
             tempfile.TemporaryDirectory(prefix="swarmd-", dir=choose_large_temp_dir()) as folder,
             contextlib.ExitStack() as cleanup,
@@ -294,9 +293,9 @@ class _Shipper:
                 ),
             ):
                 if layers is None:
-                    write_archive(target, config, saved, known_count, is_zstd=is_zstd)
+                    write_archive(target, config, saved, known_count)
                 else:
-                    write_layers(target, config, layers, is_zstd=is_zstd)
+                    write_layers(target, config, layers)
             size = file.stat().st_size
             with (
                 file.open("rb") as body,
@@ -314,7 +313,7 @@ class _Shipper:
         chunks = cleanup.enter_context(contextlib.closing(self.docker.read_saved(image["Id"])))
         start = next(chunks, b"")
         whole = itertools.chain([start], chunks)
-        if self._known_layers.reads_zstd and has_classic_store(image) and has_digest_names(start):
+        if has_classic_store(image) and has_digest_names(start):
             return whole
         with file.open("wb") as target:
             target.writelines(whole)

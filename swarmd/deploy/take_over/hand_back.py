@@ -9,7 +9,6 @@ from swarmd.deploy.take_over._watch import Watch
 from swarmd.errors import NotPermittedError, PreconditionError
 from swarmd.lib.advice import Advice
 from swarmd.lib.printable import one_line
-from swarmd.model.features import HANDOVER_LEVEL
 from swarmd.model.storage.handover import Report, Stage
 from swarmd.model.storage.storage_steps import advise_handing_back
 
@@ -40,8 +39,6 @@ def hand_back(
         raise NotPermittedError(
             "a hand-back writes to a host's folders: it needs the role administer"
         )
-    if (client.find("/swarmd/versions") or {}).get("FeatureLevel", 0) < HANDOVER_LEVEL:
-        raise PreconditionError("a hand-back needs swarmd 0.5: upgrade all managers")
     target = path("swarmd", "stacks", stack, "hand-back")
     watch = Watch(client, stack, messages, _STAGE_TEXTS)
     last_handover = fetch_project(client, stack).handover

@@ -24,7 +24,6 @@ from swarmd.deploy.revision import Deployment, DeploymentClient
 from swarmd.deploy.take_over._watch import Watch
 from swarmd.errors import ErrorCode, PreconditionError, SwarmError, UnavailableError
 from swarmd.lib.advice import Advice
-from swarmd.lib.golang import size_text
 from swarmd.lib.printable import one_line
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.storage.handover import Report, Stage
@@ -33,7 +32,6 @@ from swarmd.model.storage.take_over import CLIENT_TIMEOUT_S, Phase, Status
 from swarmd.model.task import UNPLACED_STATES, TaskState
 
 _POLL_INTERVAL_S = 0.5
-_PROGRESS_INTERVAL_S = 5.0
 #: The timeout for a step that neither copies data nor stops Compose's containers.
 _STEP_TIMEOUT_S = 180.0
 
@@ -66,9 +64,6 @@ class Switch:
         self._origin = plan.origin
         self._order = plan.make_order()
         self._status = Status(phase=Phase.NONE)
-        #: Whether the leader runs the take-over, and sends the orders to the node.  With a leader
-        #: before 0.5, or when an interrupted take-over is resumed, this client does that.
-        self.is_led = plan.is_led and not plan.is_resumed
         self._node_query = {"node": plan.origin.node_id}
         self._texts = {
             Stage.COPYING: f"Copying the data on {plan.origin.host}",
@@ -82,22 +77,15 @@ class Switch:
         self._answer: object = None
         self._stack_filter = filters({"label": [f"{NAMESPACE_LABEL}={plan.origin.stack}"]})
 
-    @contextlib.contextmanager
-    def guard(self) -> Iterator[None]:
-        """Copy the data and stop Compose, and then run the block inside `recovering`.
-
-        The block must deploy the stack, call `mark_deployed`, and wait for the deployment.
-        """
-        self.is_led = False
-        with self.recovering():
-            self._hand_over()
-            yield
+    @property
+    def is_led(self) -> bool:
+        """Whether the leader runs the take-over.  This client completes one that was interrupted."""
+        return not self._plan.is_resumed
 
     def deploy(self, commit: Commit, write: Write, data: DataPlan) -> Deployment:
         """Copy the data, stop Compose, and make the writes.  Call this inside `recovering`."""
         self._order = self._plan.make_order()
         if not self.is_led:
-            self._hand_over()
             sent = commit.send(write, self._messages)
         elif deployment := self._run_on_leader(commit, write, data):
             return deployment
@@ -178,39 +166,16 @@ class Switch:
     def _report(self, text: str) -> None:
         self._messages.progress(one_line(text))
 
-    def _hand_over(self) -> None:
-        if self._plan.is_resumed:
-            return
-        self._report(self._texts[Stage.COPYING])
-        self._advance_to(Phase.COPIED)
-        # Check that the leader answers, so that Compose is not stopped for a deployment that fails.
-        self._client.list("/services", self._stack_filter)
-        self._report(self._texts[Stage.STOPPING])
-        self._advance_to(Phase.STOPPED)
-        self._advance_to(Phase.COMMITTED)
-
     def _advance_to(self, goal: Phase) -> None:
-        """Repeat the order until the node reaches the phase `goal`, reporting its progress."""
+        """Repeat the order until the node reaches the phase `goal`."""
         deadline = Deadline(_STEP_TIMEOUT_S)
-        next_report = Deadline(_PROGRESS_INTERVAL_S)
-        shown_bytes = 0  # a node before 0.5 counts each pass anew
         # The loop needs no pause, because the node delays each answer.
         while (status := self._send_order(goal)).phase is not goal:
             if status.error and goal is not Phase.REVERTED:
                 text = f"the take-over failed on {self._origin.host}: {status.error}"
                 raise PreconditionError(one_line(text))
-            if goal not in (Phase.COPIED, Phase.STOPPED) and deadline.has_passed:
+            if deadline.has_passed:
                 raise UnavailableError(f"the take-over is still {status.phase}: see the node's log")
-            if (
-                status.phase is Phase.COPYING
-                and next_report.has_passed
-                and status.done_bytes > shown_bytes
-            ):
-                shown_bytes = status.done_bytes
-                self._report(
-                    f"Copied {size_text(status.done_bytes)} of {size_text(status.total_bytes)}"
-                )
-                next_report = Deadline(_PROGRESS_INTERVAL_S)
 
     def _send_order(self, goal: Phase) -> Status:
         """Send the order and return the status.  Orders are idempotent, so outages are retried."""

@@ -13,6 +13,7 @@ import pytest
 
 from swarmd.api.message import Request
 from swarmd.client.http import ApiError, Client
+from swarmd.compose.project._ties import Obstacle, Ties
 from swarmd.model.settings import BACKUP_COMMAND, RESTORE_COMMAND
 from swarmd.ports.trees import Entry, EntryKind, Tree
 from swarmd.sim.fakes.engine_state import volume_path
@@ -183,9 +184,10 @@ def test_a_service_that_is_left_out_does_not_bring_old_files_back(blog: Blog) ->
         assert blog.read() == {"a": text}
 
 
-def test_older_nodes_get_an_upload_which_stays_one_until_it_is_written(blog: Blog) -> None:
+def test_an_upload_stays_one_until_it_is_written(blog: Blog) -> None:
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("swarmd.deploy.facts.FOLDERS_LEVEL", 99)
+        obstacle = Obstacle("it is an upload of 0.3", "wait")
+        patch.setattr(Ties, "explain_mobility", lambda *_: obstacle)
         assert (
             "read-only (if the service writes there, add :rw; if not, add :ro): ./conf"
             in blog.up(a="1")
@@ -193,9 +195,6 @@ def test_older_nodes_get_an_upload_which_stays_one_until_it_is_written(blog: Blo
     assert "add :rw" in blog.up("--dry-run")
     write_project(app={"volumes": ["./conf:/conf:rw"]})
     blog.up()
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("swarmd.deploy.planner.folders.FOLDERS_LEVEL", 99)
-        assert "Nothing in ./conf is sent" in blog.up(a="2")
     assert blog.read() == {"a": "1"}
 
 

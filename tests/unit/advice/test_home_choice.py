@@ -1,16 +1,12 @@
-"""The leader chooses a project's homes.  Under older managers, the client comes to the same choice."""
+"""The leader chooses a project's homes."""
 
 import asyncio
 
 import pytest
 
-from swarmd.api.extensions import _homes, projects
 from swarmd.client.http import Client
-from swarmd.compose.project import _old_managers
-from swarmd.deploy import facts
 from swarmd.model.node import Node
 from swarmd.model.settings import home_label
-from swarmd.store.entry import FEATURE_LEVEL
 from swarmd.volumes.report import VolumeReports
 from tests.advice import find_commands
 from tests.unit.advice.conftest import DATA, ROW, Site
@@ -29,7 +25,7 @@ def _form(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def hide_labels(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The client sees no label in its list of nodes, and must not choose."""
+    """The client sees no label in its list of nodes."""
     list_objects = Client.list
 
     def list_without_labels(client: Client, path: str, *args: object) -> list:
@@ -40,21 +36,12 @@ def hide_labels(monkeypatch: pytest.MonkeyPatch) -> None:
         return found
 
     monkeypatch.setattr(Client, "list", list_without_labels)
-    monkeypatch.setattr(_old_managers, "read_places", pytest.fail)
-    monkeypatch.setattr(_old_managers, "answer_query", pytest.fail)
 
 
-def make_managers_old(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(facts, "HOME_CHOICE_LEVEL", FEATURE_LEVEL + 1)
-    monkeypatch.setattr(projects, "find_places", lambda *_: None)
-    monkeypatch.setattr(_homes, "choose_homes", pytest.fail)
-
-
-@pytest.mark.parametrize("arrange", [hide_labels, make_managers_old])
 def test_a_renamed_service_finds_its_moved_data(
-    site: Site, monkeypatch: pytest.MonkeyPatch, arrange
+    site: Site, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    arrange(monkeypatch)
+    hide_labels(monkeypatch)
     first, follower, third = site.world.machines
     follower.engine.volume("data", {})
     follower.engine.directories[DATA] += (ROW,)

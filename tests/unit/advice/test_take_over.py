@@ -7,7 +7,9 @@ import pytest
 from msgspec.structs import replace
 
 from swarmd.client.http import Client
+from swarmd.deploy.take_over.switch import Switch
 from swarmd.errors import EngineError, PreconditionError
+from swarmd.model.storage.take_over import Phase
 from swarmd.ports import Container
 from swarmd.ports.engine import EngineImage
 from swarmd.ports.meters import DiskSpace
@@ -34,9 +36,18 @@ def blog(site: Site, monkeypatch: pytest.MonkeyPatch) -> Blog:
 
 
 @pytest.fixture
-def _older_leader(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The client gives the orders, as that of 0.4 does."""
-    monkeypatch.setattr("swarmd.compose.project.take_over.HANDOVER_LEVEL", 1000)
+def _orders_from_client(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The client gives the node its orders in the leader's place, so that a test can end them."""
+    deploy = Switch.deploy
+
+    def order_and_deploy(switch: Switch, *args: object) -> object:
+        if not switch._plan.is_resumed:
+            for goal in (Phase.COPIED, Phase.STOPPED, Phase.COMMITTED):
+                switch._advance_to(goal)
+        return deploy(switch, *args)
+
+    monkeypatch.setattr(Switch, "is_led", False)
+    monkeypatch.setattr(Switch, "deploy", order_and_deploy)
 
 
 def test_a_plain_up_names_the_take_over_and_changes_nothing_after_it(blog: Blog) -> None:
@@ -66,7 +77,7 @@ def test_a_plain_up_names_the_take_over_and_changes_nothing_after_it(blog: Blog)
 
 
 @pytest.mark.parametrize("phase", ["copying", "copied", "stopping", "stopped", "committed"])
-@pytest.mark.usefixtures("_older_leader")
+@pytest.mark.usefixtures("_orders_from_client")
 def test_ctrl_c_and_a_dead_laptop_lose_nothing(blog: Blog, phase: str) -> None:
     blog.after(phase, lambda: fail(KeyboardInterrupt))
     assert "is as it was" in blog.user.refused(blog.manager, TAKE_OVER)
@@ -82,7 +93,7 @@ def test_ctrl_c_and_a_dead_laptop_lose_nothing(blog: Blog, phase: str) -> None:
 
 
 @pytest.mark.parametrize("phase", ["copying", "stopping", "stopped", "committed"])
-@pytest.mark.usefixtures("_older_leader")
+@pytest.mark.usefixtures("_orders_from_client")
 def test_a_node_that_restarts_goes_back_unless_it_has_committed(blog: Blog, phase: str) -> None:
     def restart() -> None:
         blog.site.stop(blog.host, power=phase != "copying")
@@ -101,7 +112,7 @@ def abandon(blog: Blog, phase: str = "committed") -> None:
         blog.user.run(blog.manager, TAKE_OVER)
 
 
-@pytest.mark.usefixtures("_older_leader")
+@pytest.mark.usefixtures("_orders_from_client")
 def test_an_abandoned_take_over_is_critical_until_its_advice_is_followed(blog: Blog) -> None:
     title = "a take-over on h2 was not completed"
     blog.user.ok(blog.manager, "swarmd notify add --stack blog ops json://hooks.test/ops")
@@ -120,7 +131,7 @@ def test_an_abandoned_take_over_is_critical_until_its_advice_is_followed(blog: B
 
 
 @pytest.mark.parametrize("server", ["compose", "swarm"])
-@pytest.mark.usefixtures("_older_leader")
+@pytest.mark.usefixtures("_orders_from_client")
 def test_an_abandoned_take_over_whose_project_runs_is_no_problem(
     blog: Blog, monkeypatch: pytest.MonkeyPatch, server: str
 ) -> None:
@@ -128,14 +139,13 @@ def test_an_abandoned_take_over_whose_project_runs_is_no_problem(
         abandon(blog)
         blog.site.swarm.loop.call_soon(blog.engine.started, blog.engine.containers[ID])
     else:
-        switch = "swarmd.deploy.take_over.switch.Switch"
-        monkeypatch.setattr(f"{switch}.mark_deployed", lambda _: fail(LaptopDied))
+        monkeypatch.setattr(Switch, "mark_deployed", lambda _: fail(LaptopDied))
         abandon(blog, "deployed")
     blog.user.wait(55)
     assert list_problems(blog) == []
 
 
-@pytest.mark.usefixtures("_older_leader")
+@pytest.mark.usefixtures("_orders_from_client")
 def test_a_way_back_that_fails_without_a_client_is_critical(
     blog: Blog, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -9,6 +9,11 @@ from pathlib import Path
 from typing import Any, NamedTuple
 from urllib.parse import parse_qsl, urlsplit
 
+from swarmd.defaults import ERROR_CODE_HEADER, LEVEL_HEADER
+from swarmd.errors import ErrorCode
+from swarmd.store.entry import FEATURE_LEVEL
+
+_PING = "GET /_ping"
 #: "METHOD /path" → answers in turn, the last one for ever.
 Answers = Mapping[str, "list[Answer]"]
 
@@ -19,6 +24,9 @@ class Answer(NamedTuple):
     body: Any = None
     status: int = 200
     api_version: str = ""
+    #: the feature level in the header of swarmd's ping
+    level: int = 0
+    code: ErrorCode | None = None
 
 
 class Asked(NamedTuple):
@@ -39,7 +47,12 @@ class Canned:
         self.asked: list[Asked] = []
 
     def answer(self, asked: Asked) -> Answer:
-        """The next canned answer; 404 for what nobody canned."""
+        """The next canned answer; 404 for what nobody canned.
+
+        A ping that nobody canned is answered as by this version, and is not remembered.
+        """
+        if asked.line == _PING and _PING not in self.answers:
+            return Answer(b"OK", level=FEATURE_LEVEL)
         self.asked.append(asked)
         found = self.answers.get(asked.line)
         if not found:
@@ -78,6 +91,10 @@ class _Handler(socketserver.StreamRequestHandler):
         head = f"HTTP/1.1 {answer.status} X\r\nContent-Type: application/json\r\n"
         if answer.api_version:
             head += f"Api-Version: {answer.api_version}\r\n"
+        if answer.code:
+            head += f"{ERROR_CODE_HEADER}: {answer.code}\r\n"
+        if answer.level:
+            head += f"{LEVEL_HEADER}: {answer.level}\r\n"
         if isinstance(answer.body, list) and answer.body and isinstance(answer.body[0], bytes):
             self.wfile.write(f"{head}Transfer-Encoding: chunked\r\n\r\n".encode())
             for piece in answer.body:

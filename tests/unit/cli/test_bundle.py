@@ -18,7 +18,7 @@ from swarmd.cli.bundle.archive import writing
 from swarmd.cli.bundle.gist import Gist
 from swarmd.config import DaemonConfig
 from swarmd.daemon.logs import keeping
-from swarmd.errors import InvalidArgumentError, NoLeaderError
+from swarmd.errors import ErrorCode, InvalidArgumentError, NoLeaderError
 from swarmd.health.doctor import log_files
 from swarmd.health.doctor.facts import Answered, Examined, Finding, HostFacts, Severity
 from swarmd.model.receiver import Receiver
@@ -224,7 +224,9 @@ def test_if_swarmd_cannot_start_it_has_the_hosts_check_and_log(
     monkeypatch.setattr("swarmd.cli.commands.doctor._is_swarmd", lambda _: False)
     monkeypatch.setattr("os.geteuid", lambda: 0)
     monkeypatch.setattr(
-        cli.canned, "answer", lambda _: Answer({"message": "swarmd does not run"}, 503)
+        cli.canned,
+        "answer",
+        lambda _: Answer({"message": "swarmd does not run"}, 503, code=ErrorCode.NOT_RUNNING),
     )
     write(tmp_path, "failed")
     files, _ = bundled(cli, tmp_path)

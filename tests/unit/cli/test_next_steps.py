@@ -75,7 +75,7 @@ def test_a_way_of_several_commands_is_one_step() -> None:
 
 
 @pytest.mark.usefixtures("_in_tokyo")
-def test_an_older_managers_problem_is_printed_in_the_readers_time_and_its_commands_stay() -> None:
+def test_a_problem_without_steps_is_printed_in_the_readers_time_and_its_commands_stay() -> None:
     at = "2027-01-04T17:51:22Z"
     cause = f"rpc error: code = Unknown desc = since {at}, not 2027-13-45T99:00:00Z: `x --at {at}`"
     assert print_status({**OLD, "Cause": cause}) == [

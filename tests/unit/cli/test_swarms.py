@@ -309,6 +309,7 @@ def test_a_default_with_a_name_is_asked_once(laptop):
 def test_advice_names_its_swarm_unless_it_is_for_a_node(laptop):
     problems = [problem("warning", text) for text in ("swarmd node ls", "swarmd doctor  # on a")]
     laptop.swarms["prod"].answers |= {
+        "GET /swarmd/operations": [Answer({})],
         "GET /swarmd/problems": [Answer(problems)],
         **{line: [Answer([])] for line in ("GET /nodes", "GET /services")},
     }
@@ -331,6 +332,7 @@ def test_advice_names_its_swarm_unless_it_is_for_a_node(laptop):
 def test_a_step_for_another_host_is_not_pointed_at_this_swarm(laptop, advice, has_steps):
     shown = problem("warning", "swarmd node ls") | {"Cause": str(advice)}
     laptop.swarms["prod"].answers |= {
+        "GET /swarmd/operations": [Answer({})],
         "GET /swarmd/problems": [Answer([shown | (encode_advice(advice) if has_steps else {})])],
         **{line: [Answer([])] for line in ("GET /nodes", "GET /services")},
     }
@@ -367,6 +369,7 @@ def test_the_daemons_advice_names_the_swarm(laptop, line, swarm):
 def test_data_that_looks_like_advice_stays(laptop, line):
     Path("compose.yaml").write_text("services: {web: {image: a, labels: {a: swarmd node ls}}}")
     laptop.swarms["prod"].answers |= {
+        "GET /swarmd/operations": [Answer({})],
         "GET /swarmd/problems": [Answer([problem("warning", "swarmd node ls")])],
         "GET /configs/a": [Answer({"ID": "a", "Spec": {"Labels": {"a": "swarmd node ls"}}})],
     }

@@ -262,6 +262,7 @@ def test_a_slow_answer_of_a_live_manager_is_awaited(
         return answer(asked)
 
     monkeypatch.setattr(managers, "_LIVENESS_INTERVAL_S", 0.01)
+    laptop.hosts["h1"].answers["GET /_ping"] = [Answer()]
     answer = laptop.hosts["h1"].answer
     laptop.hosts["h1"].answer = delay
     assert (laptop("secret", "ls").err, laptop.receivers("GET /secrets")) == ("", ["h1"])

@@ -7,7 +7,6 @@ from pathlib import Path
 
 import pytest
 
-from swarmd.compose.project.data import Swarm
 from swarmd.deploy.planner.data import DataPlan, plan_data
 from swarmd.deploy.project import Project
 from swarmd.engine.version import NEWEST_API
@@ -15,6 +14,7 @@ from swarmd.model.containers.private_secrets import read_private_targets
 from swarmd.model.features import LEVEL_0_7
 from swarmd.model.validation.needed_level import feature_level_needed
 from swarmd.wire.service import decode_spec
+from tests.unit.compose.helpers.labelled_swarm import LabelledSwarm
 from tests.unit.compose.helpers.project_data import container, specs_of
 
 NODE = {"Description": {"Hostname": "n1"}, "Spec": {"Labels": {}}, "Status": {"State": "ready"}}
@@ -36,7 +36,7 @@ def plan(
     service = {"image": "a", "secrets": ["token"], **keys}
     text = json.dumps({"services": {"a": service}, "secrets": {"token": {"file": "./token"}}})
     project = Project(name="s", folder=folder, texts={"c.yml": text}, variables={})
-    swarm = Swarm(
+    swarm = LabelledSwarm(
         services=specs_of(deployed) if deployed else {},
         nodes={"n1": NODE},
         volumes=lambda: {"Volumes": [], "Missing": []},

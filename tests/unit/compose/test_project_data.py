@@ -21,7 +21,11 @@ from swarmd.deploy.project import Asked, Project, find
 from swarmd.deploy.up import set_home
 from swarmd.errors import ErrorCode, PreconditionError, SwarmError
 from swarmd.model.storage.home_choice import HomeAnswer, HomeChoice, Obstacle, Refusal
+from tests.unit.compose.helpers.labelled_swarm import LabelledSwarm
 from tests.unit.compose.helpers.project_data import container, fill, planned, specs_of, swarm
+
+#: Such a service has no single home, so its files are uploaded.
+GLOBAL = "deploy: {mode: global}"
 
 
 def test_services_that_share_data_or_a_namespace_form_one_group(tmp_path: Path) -> None:
@@ -170,7 +174,7 @@ def test_the_leaders_answer_counts_whatever_the_client_has_seen(
 def test_a_deployed_group_keeps_its_owner_and_asks_no_node(tmp_path: Path) -> None:
     deployed = specs_of(planned(tmp_path, b="volumes: [one:/d, ./data:/e]"))
     fill(tmp_path, {"data/of-a-local-run": b"x"})
-    there = Swarm(services=deployed, nodes=swarm(homes="b@n3").nodes, volumes=pytest.fail)
+    there = LabelledSwarm(services=deployed, nodes=swarm(homes="b@n3").nodes, volumes=pytest.fail)
     plan = planned(
         tmp_path, there, a="volumes: [one:/d], restart: always", b="volumes: [one:/d, ./data:/e]"
     )
@@ -208,17 +212,37 @@ def test_a_deployed_group_keeps_its_owner_and_asks_no_node(tmp_path: Path) -> No
         ("volumes: [one:data]", swarm(), '"data" is no absolute path in the container'),
         ("volumes: ['d:/data']", swarm(), "give the volume a longer name"),
         (
-            "volumes: [./data:/d, ./data/in:/e]",
+            f"volumes: [./data:/d, ./data/in:/e], {GLOBAL}",
             swarm(),
-            "./data/in .* lies in ./data .* older swarmd",
+            "./data/in .* lies in ./data .* deploy.mode",
         ),
-        ("volumes: [./empty.json:/d]", swarm(), "seems to be for the service to write to"),
-        ("volumes: [./db:/d]", swarm(), "./db/a.db seems to be for the service to write to"),
-        ("volumes: ['./huge:/d:ro']", swarm(), "./huge is too large to upload"),
-        ("volumes: ['./many:/d']", swarm(), "too large to upload.*named volume"),
-        ("volumes: ['./linked:/d:ro']", swarm(), "has the link out, which leads out of it"),
-        ("volumes: ['./linked/out:/d:ro']", swarm(), r"out of the project by a link: .* \.\./out$"),
-        ("volumes: ['./above/out:/d:ro']", swarm(), "./above/out leads out of the project"),
+        (
+            f"volumes: [./empty.json:/d], {GLOBAL}",
+            swarm(),
+            "seems to be for the service to write to",
+        ),
+        (
+            f"volumes: [./db:/d], {GLOBAL}",
+            swarm(),
+            "./db/a.db seems to be for the service to write to",
+        ),
+        (f"volumes: ['./huge:/d:ro'], {GLOBAL}", swarm(), "./huge is too large to upload"),
+        (f"volumes: ['./many:/d'], {GLOBAL}", swarm(), "too large to upload.*named volume"),
+        (
+            f"volumes: ['./linked:/d:ro'], {GLOBAL}",
+            swarm(),
+            "has the link out, which leads out of it",
+        ),
+        (
+            f"volumes: ['./linked/out:/d:ro'], {GLOBAL}",
+            swarm(),
+            r"out of the project by a link: .* \.\./out$",
+        ),
+        (
+            f"volumes: ['./above/out:/d:ro'], {GLOBAL}",
+            swarm(),
+            "./above/out leads out of the project",
+        ),
     ],
 )
 def test_a_plan_that_could_lose_or_split_data_is_refused(
@@ -239,7 +263,9 @@ def test_a_plan_that_could_lose_or_split_data_is_refused(
 
 def test_files_are_uploaded_read_only_and_private_ones_as_secrets(tmp_path: Path) -> None:
     fill(tmp_path, {"a.conf": b"a", "site/x.key": b"k", "site/in/b": b"", "site/up/c": b"hidden"})
-    plan = planned(tmp_path, a="volumes: [./a.conf:/etc/a.conf, './site:/www:ro', nfs:/www/up]")
+    plan = planned(
+        tmp_path, a="volumes: ['./a.conf:/etc/a.conf:ro', './site:/www:ro', nfs:/www/up]"
+    )
     found = container(plan)
 
     def targets(references: Sequence[Any]) -> dict[str, int]:

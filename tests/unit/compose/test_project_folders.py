@@ -23,7 +23,7 @@ GLOBAL = "deploy: {mode: global}"
 
 def plan(folder: Path, mounts: str, keys: str, engine: str = "28.5", **others: str) -> DataPlan:
     fill(folder, FILES)
-    there = replace(swarm(), takes_folders=lambda: True)
+    there = swarm()
     there.nodes["n1"]["Description"]["Engine"] = {"EngineVersion": engine}
     return planned(folder, there, a=f"volumes: {mounts.split()}, {keys}", **others)
 
@@ -85,7 +85,7 @@ def test_services_on_different_nodes_share_a_folder_as_an_upload(tmp_path: Path)
 @pytest.mark.parametrize("mode", ["", ":rw"])
 def test_a_private_file_keeps_the_volume_that_it_has(tmp_path: Path, monkeypatch, mode) -> None:
     deployed = specs_of(plan(tmp_path, f"./app.ini:/c{mode} one:/d", ""))
-    there = replace(swarm(), services=deployed, takes_folders=lambda: True)
+    there = replace(swarm(), services=deployed)
     monkeypatch.setattr(Project, "is_private", lambda _, path: path.endswith("app.ini"))
 
     kept = planned(tmp_path, there, a=f"volumes: ['./app.ini:/c{mode}', one:/d]")

@@ -19,6 +19,7 @@ from swarmd.deploy.planner.data import DataPlan, plan_data
 from swarmd.deploy.planner.folders import FolderPlanner
 from swarmd.deploy.project import Project
 from swarmd.errors import SwarmError
+from tests.unit.compose.helpers.labelled_swarm import LabelledSwarm
 from tests.unit.compose.helpers.planned_paths import plan_folder
 from tests.unit.compose.helpers.project_data import container, fill, specs_of
 from tests.unit.compose.helpers.random_projects import make_project
@@ -42,11 +43,10 @@ def make_swarm(services: Mapping = {}, volumes: Collection[str] = (), engine: st
         "Spec": {"Availability": "active", "Labels": {}},
     }
     copies = [{"Name": n, "NodeID": "n1", "State": "idle", "Driver": "local"} for n in volumes]
-    return Swarm(
+    return LabelledSwarm(
         services=services,
         nodes={"n1": node},
         volumes=lambda: {"Volumes": copies, "Missing": []},
-        takes_folders=lambda: True,
     )
 
 
@@ -503,8 +503,8 @@ def count_calls(folder: Path, services: Mapping) -> int:
     loaded = project.load()[0]
     with cProfile.Profile(builtins=False) as profile:
         first = plan_data(project, loaded, make_swarm())
-        list(FolderPlanner(None, first, {}).plan.lines())
-        FolderPlanner(None, plan_data(project, loaded, make_swarm(specs_of(first))), {})
+        list(FolderPlanner(None, first).plan.lines())
+        FolderPlanner(None, plan_data(project, loaded, make_swarm(specs_of(first))))
     return sum(entry.callcount for entry in profile.getstats())
 
 

@@ -13,6 +13,7 @@ from swarmd.errors import PreconditionError
 from swarmd.model.storage.take_over import Installation
 from swarmd.ports.compose import ComposeContainer, ComposeMount
 from swarmd.volumes.take_over.installation import group_by_start_order
+from tests.unit.compose.helpers.labelled_swarm import LabelledSwarm
 
 
 def make_container(
@@ -46,7 +47,9 @@ def make_swarm(*volumes: str, writers: tuple[object, ...] = ()) -> Swarm:
         "Volumes": [{"Name": v, "NodeID": "n1", "State": "idle"} for v in volumes],
         "Writers": {"n1": writers},
     }
-    return Swarm(services={}, nodes={"n1": {"Spec": {"Labels": {}}}}, volumes=lambda: listed)
+    return LabelledSwarm(
+        services={}, nodes={"n1": {"Spec": {"Labels": {}}}}, volumes=lambda: listed
+    )
 
 
 def make_project(*mounts: object) -> SimpleNamespace:

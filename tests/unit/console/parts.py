@@ -50,7 +50,7 @@ class Daemon:
         self.digest = ""
         #: by slot
         self.saved: dict[str, list[Backup]] = {}
-        #: routes that it is too old for
+        #: routes that fail with 404
         self.unknown: set[str] = set()
 
     async def collect(self, _view: View, *, with_sizes: bool) -> tuple[object, object]:

@@ -3,7 +3,6 @@ import itertools
 from types import SimpleNamespace
 
 import aiohttp
-import msgspec
 import pytest
 
 from swarmd.api import respond
@@ -14,7 +13,6 @@ from swarmd.console.sessions import LINK_S, SESSION_S
 from swarmd.console.volumes import Volumes
 from swarmd.defaults import DEPLOYMENT_HEADER
 from swarmd.lib.attempts import ATTEMPTS_S, MAX_ATTEMPTS, Attempts
-from swarmd.store.entry import PutCluster
 from swarmd.wire.swarm import Standing
 from tests.unit.api.fake_cluster import service
 from tests.unit.console.helpers.access import PASSWORD, account, logged_in
@@ -44,14 +42,12 @@ async def test_no_route_reaches_the_daemon_without_a_session(
     ("fields", "status", "text"),
     [
         ({"Role": "discover"}, 403, "needs the role read"),
-        ({"Stacks": ["shop"]}, 403, "too old for your rights"),
         ({"PasswordHash": ""}, 401, "is wrong"),
     ],
 )
 async def test_some_users_cannot_log_in(
     daemon: Daemon, shared: SimpleNamespace, fields: dict[str, object], status: int, text: str
 ) -> None:
-    daemon.unknown.add("caller")
     await daemon.api.ask("user_create", body=account() | fields)
     found, body = await shared.page.call("/login", {"name": "bob", "password": PASSWORD})
     assert (found, text in body["message"]) == (status, True)
@@ -209,12 +205,6 @@ async def test_bad_accounts(daemon: Daemon, change: dict[str, str], status: int)
     await daemon.api.ask("user_create", body=account())
     assert (await daemon.api.refused("user_create", body=account() | change))[0] == status
     assert await daemon.api.get("user_list") == [account()]
-
-
-async def test_users_need_upgraded_managers(daemon: Daemon) -> None:
-    old = msgspec.structs.replace(daemon.cluster.view().cluster, feature_level=5)
-    await daemon.cluster.commit(PutCluster(record=old))
-    assert "too old for users" in (await daemon.api.refused("user_create", body=account()))[1]
 
 
 async def test_changes_of_accounts_are_in_the_history(daemon: Daemon) -> None:

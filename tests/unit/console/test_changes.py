@@ -7,13 +7,12 @@ from types import SimpleNamespace
 import msgspec
 import pytest
 
-from swarmd.console.client import Client, HttpError
+from swarmd.console.client import Client
 from swarmd.explain.history import rewind
-from swarmd.model.features import TERMINALS_LEVEL
 from swarmd.model.service import Scaling
 from swarmd.model.task import TaskState, TaskStatus
 from swarmd.model.user import User, UserRole
-from swarmd.store.entry import PatchTask, PutCluster, PutService
+from swarmd.store.entry import PatchTask, PutService
 from tests.unit.api.fake_cluster import service
 from tests.unit.console.helpers.changes import WEB, upload
 from tests.unit.console.parts import Daemon, Page
@@ -135,8 +134,7 @@ async def test_an_upload_whose_file_never_answers_is_given_up(
 
 
 async def test_a_plan_that_cannot_be_saved_is_refused(daemon: Daemon, page: Page) -> None:
-    old = msgspec.structs.replace(daemon.cluster.view().cluster, feature_level=5)
-    await daemon.cluster.commit(PutCluster(record=old))
+    daemon.unknown = {"stack_plan"}
     status, answer = await page.call("/api/stacks/plan", upload(WEB))
     assert status == 409
     assert "Deploy this file with swarmd stack deploy" in answer["message"]
@@ -222,11 +220,6 @@ async def test_a_terminal_is_recorded_and_changes_nothing(daemon: Daemon, page: 
         list(rewind(before, before.time, then))
         list(rewind(daemon.cluster.view(), before.time, rewound))
         assert rewound == then
-
-        older = msgspec.structs.replace(before.cluster, feature_level=TERMINALS_LEVEL - 1)
-        await daemon.cluster.commit(PutCluster(record=older))
-        with pytest.raises(HttpError, match="too old"):
-            await client.post(path)
 
 
 async def test_the_progress_of_an_update_counts_slots_whose_tasks_have_ended(

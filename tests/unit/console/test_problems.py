@@ -166,7 +166,7 @@ async def test_only_an_advised_step_is_taken_and_only_as_it_was_planned(
     assert (sent.path, sent.query) == ("/swarmd/losses/db.1/return", {"node": "n1"})
 
 
-async def test_an_older_leader_is_no_all_clear_even_to_a_limited_user(
+async def test_a_failure_is_no_all_clear_even_to_a_limited_user(
     daemon: Daemon, shared: SimpleNamespace
 ) -> None:
     daemon.unknown = {"problem_list"}
@@ -174,5 +174,5 @@ async def test_an_older_leader_is_no_all_clear_even_to_a_limited_user(
     await shared.page.log_in(name="bob", password=PASSWORD)
     found = await tables(shared.page)
     (row,) = found["problems"].values()
-    assert (row["text"], "too old" in row["cause"]) == ("the problems cannot be listed", True)
+    assert (row["text"], row["cause"]) == ("the problems cannot be listed", "page not found")
     assert list(found["nodes"]) == ["n1"]

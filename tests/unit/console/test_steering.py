@@ -102,5 +102,3 @@ async def test_a_reader_sees_the_routes_of_its_own_services(
     found = await page.ok(f"/api/services/{own}/routes")
     assert [one["Host"] for one in found["Routes"]] == ["shop.test"]
     assert await page.status(f"/api/services/{other}/routes") == 404
-    daemon.unknown.add("route_list")
-    assert await page.ok(f"/api/services/{own}/routes") == {"Routes": [], "Problems": []}

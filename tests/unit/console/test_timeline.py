@@ -53,8 +53,6 @@ async def test_the_history_fills_the_gaps_that_deleted_tasks_leave(
 
     monkeypatch.setattr(history, "_MAX_TIMELINE_EVENTS", 2)
     assert (await page.ok(TIMELINE))["since"][:16] == ends[-1][:16]
-    daemon.unknown = {"service_timeline"}
-    assert (await page.ok(TIMELINE))["since"] is None
 
 
 async def test_a_past_task_ends_when_its_node_went_down(daemon: Daemon, page: Page) -> None:

@@ -69,12 +69,12 @@ async def test_a_failed_backup_is_a_problem(daemon: Daemon, page: Page) -> None:
 
 
 @pytest.mark.parametrize("path", ["/api/volumes", "/api/volumes/sizes", "/api/operations"])
-async def test_an_older_daemon_is_named_as_the_cause(
+async def test_a_failure_is_shown_until_the_daemon_answers(
     daemon: Daemon, page: Page, path: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(volumes, "_ERROR_MAX_AGE_S", 0)
     monkeypatch.setattr(volumes, "_PAUSE_FACTOR", 0)
     daemon.unknown = {"swarm_volumes", "operation_list"}
-    assert "swarmd is too old" in (await page.call(path))[1]["message"]
+    assert "page not found" in (await page.call(path))[1]["message"]
     daemon.unknown = set()
     await page.ok(path)

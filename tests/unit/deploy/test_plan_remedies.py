@@ -1,7 +1,5 @@
 """A plan accepts what Compose accepts, says what differs, and its remedies end its warnings."""
 
-from collections.abc import Collection
-from dataclasses import replace
 from pathlib import Path
 from typing import Any, cast
 
@@ -9,7 +7,6 @@ import pytest
 
 from swarmd import compose
 from swarmd.compose import ComposeError
-from swarmd.compose.project.data import Swarm
 from swarmd.deploy.planner.facts import Facts
 from swarmd.deploy.planner.plan import Plan, plan_project
 from swarmd.deploy.project import Project
@@ -24,11 +21,6 @@ DISABLED = "healthcheck: {test: [CMD, 'true'], disable: true}"
 SOCKET = "volumes: ['/var/run/docker.sock:/var/run/docker.sock']"
 
 
-class WithFolders(Known):
-    def look_at(self, _stack: str, ignored_nodes: Collection[str]) -> Swarm:
-        return replace(super().look_at(_stack, ignored_nodes), takes_folders=lambda: True)
-
-
 @pytest.fixture(autouse=True)
 def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
@@ -38,7 +30,7 @@ def plan(known=None, top="volumes: {data: }", node=None, **services) -> Plan:
     lines = [f"  {name}: {{image: a, {keys}}}" for name, keys in services.items()]
     text = "\n".join(["services:", *lines, top])
     project = Project(name="s", folder=Path.cwd(), texts={"c.yml": text}, variables={})
-    facts = cast("Facts", known or WithFolders())
+    facts = cast("Facts", known or Known())
     return plan_project(facts, project, Request(node=node), lambda _: None)
 
 

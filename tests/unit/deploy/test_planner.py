@@ -87,18 +87,15 @@ def test_data_in_doubt_is_refused(volumes: api.VolumeList, refusal: str) -> None
 
 
 @pytest.mark.parametrize(
-    ("pull", "level", "lookups"),
+    ("pull", "lookups"),
     [
-        ("", 1000, {"s_web": "web:latest@sha256:1"}),
-        ("always", 1000, {"s_web": "web:latest"}),
-        ("never", 1000, {}),
-        ("", 0, {}),
+        ("", {"s_web": "web:latest@sha256:1"}),
+        ("always", {"s_web": "web:latest"}),
+        ("never", {}),
     ],
 )
-def test_a_tag_stands_for_what_the_policy_says(
-    pull: str, level: int, lookups: Mapping[str, str]
-) -> None:
-    known = Known(image={"Hostname": "n1", "ImageID": "i", "Digests": ["sha256:1"]}, level=level)
+def test_a_tag_stands_for_what_the_policy_says(pull: str, lookups: Mapping[str, str]) -> None:
+    known = Known(image={"Hostname": "n1", "ImageID": "i", "Digests": ["sha256:1"]})
     assert plan(known, WEB, request=Request(pull=pull)).list_lookups() == lookups
 
 
@@ -215,7 +212,6 @@ OPTIONAL = "web: {image: web, depends_on: {db: {condition: service_healthy, requ
         (Known(), [DB], Request(names=["web"], with_dependencies=False), "s_db:healthy", ""),
         (Known(), ["db: {image: db, profiles: [off]}"], Request(), None, ""),
         (Known(), ["db: {image: db, depends_on: [web]}"], Request(), None, "dependency cycle"),
-        (Known(level=10), [DB], Request(), None, "upgrade swarmd on all managers"),
     ],
 )
 def test_an_optional_dependency_is_awaited_and_never_refused(
@@ -276,7 +272,6 @@ def test_only_a_reservation_that_could_never_fit_is_left_out(
         (Known(), "domainname: ''", None, ""),
         (Known(), "domainname: not one", None, "write a domain"),
         (Known(), "domainname: a.test, network_mode: 'service:db'", None, "set it there"),
-        (Known(level=10), "domainname: example.com", None, "upgrade swarmd on all managers"),
     ],
 )
 def test_a_domain_name_is_a_label_or_a_warning(

@@ -8,7 +8,6 @@ from types import SimpleNamespace
 import pytest
 
 from swarmd.cli.commands import rebuild
-from swarmd.cli.commands.volume import protect as command
 from swarmd.client.http import Client
 from swarmd.errors import ProgramError
 from swarmd.model.storage.credentials import LASTING_KEYS, PASSWORD, read_credentials
@@ -130,9 +129,6 @@ def test_keys_that_are_not_meant_or_do_not_work_change_nothing(
     blog.run("swarmd protect --yes")
     assert "To renew the keys, add --yes" in blog.run(PROTECT.replace("--yes", ""), 1)
     assert "leave out --backup-to" in blog.run(f"{PROTECT}/other", 1)
-    with monkeypatch.context() as patch:
-        patch.setattr(command, "BACKUP_KEYS_LEVEL", 1000)
-        assert "first run `swarmd node upgrade --all`" in blog.run(PROTECT)
     with monkeypatch.context() as patch:
         patch.setenv("AWS_SESSION_TOKEN", "a token")
         assert "needs lasting keys" in blog.run(PROTECT, 1)

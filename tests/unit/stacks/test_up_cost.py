@@ -31,10 +31,10 @@ def test_the_requests_for_an_unchanged_project(shop: Shop) -> None:
         "GET /services",
         "GET /nodes",
         "GET /networks",  # even the default network may be shared with Compose
-        "GET /swarmd/versions",
         f"GET {stack}/progress",
         f"POST {stack}/pull",
         "GET /swarmd/volumes",
+        "GET /swarmd/versions",
         f"POST {stack}/pull",
         "GET /swarmd/services/shop_web/versions",
         # the rehearsal

@@ -27,9 +27,9 @@ def test_the_new_defaults_replace_no_task_and_only_a_server_is_started_again(
     shop: Shop, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     services = {"db": {}, "seed": {"command": "seed"}, "web": {"depends_on": ["db"]}}
-    with monkeypatch.context() as patch:  # for older managers, it sends what 0.3.0 did
-        patch.setattr("swarmd.deploy.planner.tasks.COMPOSE_LEVEL", 1000)
-        assert "upgrade swarmd on all managers" in up(shop, **services).err
+    with monkeypatch.context() as patch:  # a deployment of 0.3.0
+        patch.setattr("swarmd.compose.project.tasks.add_compose_labels", lambda loaded: loaded)
+        assert up(shop, **services).code == 0
     assert COMPOSE not in shop("service inspect shop_web").out
     finish(shop, "seed")
     before = {task.id for task in running(shop)}

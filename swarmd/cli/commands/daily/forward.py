@@ -11,8 +11,8 @@ import click
 from swarmd.cli.command import Session, command
 from swarmd.cli.commands.daily.target import Target, warn
 from swarmd.client.duplex import CHUNK_BYTES, Duplex
-from swarmd.client.http import ApiError, path
-from swarmd.errors import ErrorCode, InvalidArgumentError, PreconditionError, SwarmError
+from swarmd.client.http import path
+from swarmd.errors import InvalidArgumentError, PreconditionError, SwarmError
 
 _LOOPBACK = "127.0.0.1"
 _MAX_PORT = 65535
@@ -70,13 +70,8 @@ def _locate(target: Target, name: str, index: int) -> str:
 
 def _check(target: Target, name: str, index: int, port: int) -> None:
     """Connect once, so that a missing right or a closed port ends the command at its start."""
-    try:
-        with target.client.upgrade(_locate(target, name, index), {"port": str(port)}):
-            pass
-    except ApiError as error:
-        if error.code is not ErrorCode.UNKNOWN_CALL:
-            raise
-        raise PreconditionError("`swarmd forward` needs swarmd 0.4: upgrade the nodes") from error
+    with target.client.upgrade(_locate(target, name, index), {"port": str(port)}):
+        pass
 
 
 def _serve(local: socket.socket, target: Target, name: str, index: int, port: int) -> None:

@@ -46,7 +46,6 @@ from swarmd.deploy.sources import DeployedProject
 from swarmd.errors import InvalidArgumentError, PreconditionError
 from swarmd.lib.advice import NextStep
 from swarmd.model.deployment.project import Source
-from swarmd.model.features import ONE_OFF_LEVEL
 from swarmd.model.names import MAX_DNS_NAME
 from swarmd.model.storage.volumes import SHARED_HOME, Spec
 
@@ -93,8 +92,6 @@ def run(session: Session, args: list[str], /, **flags: Any) -> int:
     """
     flags = _resolve_flags(flags)
     target = Target(session)
-    if (target.client.find("/swarmd/versions") or {}).get("FeatureLevel", 0) < ONE_OFF_LEVEL:
-        raise PreconditionError("`swarmd run` needs swarmd 0.4: upgrade all managers")
     if flags["name"] and target.find(flags["name"]):
         raise PreconditionError(f"the project has a service {flags['name']}: choose another --name")
     suffix = f"-run-{os.urandom(4).hex()}"

@@ -11,14 +11,14 @@ from swarmd.cli.board import Board
 from swarmd.cli.command import Function, Session, command, switch
 from swarmd.cli.commands.daily.target import Target, get_container_id, has_ended, warn
 from swarmd.cli.warning_log import WarningLog
-from swarmd.client.http import ApiError, Client, Json, filters, path
+from swarmd.client.http import Client, Json, filters, path
 from swarmd.client.nodes import list_down_nodes
 from swarmd.client.polling import Deadline, poll
 from swarmd.compose import model
 from swarmd.compose.dialects.relations import in_start_order
 from swarmd.compose.selection import chosen
 from swarmd.defaults import STOP_GRACE
-from swarmd.errors import ErrorCode, InvalidArgumentError, PreconditionError
+from swarmd.errors import InvalidArgumentError, PreconditionError
 from swarmd.lib.advice import NextStep
 from swarmd.lib.printable import one_line
 from swarmd.model.deployment.project import COMPOSE
@@ -230,14 +230,7 @@ def _send_order(target: Target, service: Json, verb: str, flags: Mapping[str, An
     if flags["dry_run"]:
         warn(f"Would {verb} {target.shorten(service)}")
         return False
-    try:
-        target.client.post(path("swarmd", "services", service["ID"], verb))
-    except ApiError as error:
-        if error.code is not ErrorCode.UNKNOWN_CALL:
-            raise
-        raise PreconditionError(
-            f"`swarmd {verb}` needs swarmd 0.4: upgrade the managers"
-        ) from error
+    target.client.post(path("swarmd", "services", service["ID"], verb))
     return True
 
 

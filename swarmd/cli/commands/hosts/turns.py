@@ -159,7 +159,7 @@ def stranded(
         if move:
             why = move["Text"].removeprefix("failed: ")
             problem = f"{cause}, because {why}. Mend that, or {_ACCEPT}"
-        else:  # older managers move nothing by themselves
+        else:  # managers of 0.6 move nothing by themselves
             first = NextStep("move it first", ("swarmd", "volume", "move", slot))
             problem = str(Advice(cause, (first, NextStep(f"or {_ACCEPT}"))))
         problems_by_service[slot.rpartition(".")[0]] = problem

@@ -166,7 +166,7 @@ def _search(
     """Print the lines that a search of current and kept logs finds, and return their number.
 
     `is_past` is true if the target has ended or no longer exists.  Return None if no search is
-    needed, or if the daemon is too old to search.  The caller then streams the logs as Docker does.
+    needed, or if the daemon is Docker's.  The caller then streams the logs as Docker does.
     """
     needs_search = is_past or flags["since"] or flags["until"]
     # A search cannot follow, and kept lines have no details.
@@ -183,8 +183,7 @@ def _search(
             return 0
         if flags["grep"]:
             raise PreconditionError(
-                "--grep needs swarmd 0.3 on this manager and the leader: upgrade them, "
-                "or pipe the logs into grep"
+                "Docker's engine cannot search logs: pipe them into grep"
             ) from error
         return None
     return _print(client, frames(body), highest_slots, flags)

@@ -43,11 +43,11 @@ def run(session: Session, args: list[str], *, detach: bool, quiet: bool) -> None
 
 
 def _start(client: Client, service: Json, args: list[str]) -> None:
-    """Start a run.  An older swarm gets a forced update instead, which replaces the rollback spec."""
+    """Start a run.  Docker's swarm gets a forced update instead, which replaces the rollback spec."""
     try:
         client.post(path("swarmd", "services", service["ID"], "run"), {"Args": args})
     except ApiError as error:
-        if args or not (error.is_not_found or error.is_too_old):
+        if args or not error.is_not_found:
             raise
         template = service["Spec"]["TaskTemplate"]
         template["ForceUpdate"] = template.get("ForceUpdate", 0) + 1

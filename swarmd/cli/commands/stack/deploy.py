@@ -88,7 +88,7 @@ def deploy(ctx: click.Context, session: Session, args: list[str], /, **flags: An
     loaded, files = _load(session, flags) if flags["plan"] is None else (None, [])
     if (deployment_options or timeout) and not has_progress(session.client, stack):
         raise PreconditionError(
-            "--atomic, --timeout and --message need a current swarmd on all managers: upgrade them"
+            "--atomic, --timeout and --message need swarmd, and this daemon is Docker's"
         )
     client = session.client
     warnings = list[str]()

@@ -9,7 +9,7 @@ import math
 import click
 
 from swarmd.cli.command import Session, command, switch
-from swarmd.client.http import ApiError, Client, Json, path
+from swarmd.client.http import Client, Json, path
 from swarmd.client.polling import poll
 from swarmd.errors import InvalidArgumentError, PreconditionError
 from swarmd.lib.printable import in_lines, one_line
@@ -73,12 +73,8 @@ def stop_following(client: Client, stack: str) -> None:
     A caller with limited rights cannot revoke the token.  When such a caller removes the stack,
     following is only suspended.
     """
-    try:
-        if not client.is_limited() and (branch := client.find(branch_path(stack))):
-            _revoke(client, stack, branch)
-    except ApiError as error:
-        if not error.is_too_old:  # an older leader follows nothing
-            raise
+    if not client.is_limited() and (branch := client.find(branch_path(stack))):
+        _revoke(client, stack, branch)
 
 
 def wait_for_commit(client: Client, stack: str, timeout: int = 0) -> None:

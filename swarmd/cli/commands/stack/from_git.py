@@ -16,12 +16,10 @@ from swarmd.cli.command import Session
 from swarmd.cli.commands._replacing import confirm_replacement
 from swarmd.cli.commands.stack.follow import branch_path, describe_branch, wait_for_commit
 from swarmd.client.files import text
-from swarmd.client.http import ApiError
 from swarmd.deploy import git
 from swarmd.deploy.checkout import name_project, open_checkout
 from swarmd.deploy.facts import fetch_project
 from swarmd.deploy.project import Asked
-from swarmd.errors import PreconditionError
 from swarmd.model.deployment.branch import BranchSpec, describe_commit
 from swarmd.model.deployment.project import Source
 
@@ -75,13 +73,8 @@ def follow_branch(session: Session, flags: Mapping[str, Any]) -> None:
     if deployed.is_replaced_by(Source.BRANCH, msgspec.structs.replace(spec, env_secret=env_secret)):
         confirm_replacement(stack, deployed, is_given=flags["replace"])
     click.echo(_NOTICE.format(flag="--env-secret"))
-    try:
-        body = {"Spec": msgspec.to_builtins(spec), "Grants": flags["grant"]}
-        client.post(branch_path(stack), body)
-    except ApiError as error:
-        if not error.is_too_old:
-            raise
-        raise PreconditionError("following needs swarmd 0.4: upgrade all managers") from error
+    body = {"Spec": msgspec.to_builtins(spec), "Grants": flags["grant"]}
+    client.post(branch_path(stack), body)
     click.echo(describe_branch(stack, client.get(branch_path(stack))))
     click.echo("Following goes on after this command has ended.")
     wait_for_commit(client, stack, flags["timeout"] or 0)

@@ -35,8 +35,6 @@ _LOG_CHARS = 300
 _LOG_TIMEOUT_S = 5.0
 #: The pause between long polls, which the leader answers only when something has changed.
 _LONG_POLL_PAUSE_S = 0.02
-#: The pause for a leader before 0.4, which answers at once.
-_OLD_LEADER_PAUSE_S = 0.1
 _COLOUR = re.compile(r"\x1b\[[0-9;]*m")
 #: Matches the start of a progress text that has a count of tasks: a word, a comma, and `2/3`.
 _COUNT = re.compile(r"\w+, \d+/\d+ ")
@@ -78,7 +76,6 @@ def wait_for(  # noqa: PLR0913 - options, by keyword
         is_quiet=is_quiet,
         timeout=timeout,
         is_start_enough=is_start_enough,
-        pause_s=_LONG_POLL_PAUSE_S if "Index" in progress else _OLD_LEADER_PAUSE_S,
     )
     if warnings:
         waiter.warnings = warnings
@@ -130,13 +127,11 @@ class _Wait:
         is_quiet: bool,
         timeout: int,
         is_start_enough: bool,
-        pause_s: float,
     ) -> None:
         self._client = client
         self._deployment = sent
         self._timeout = timeout
         self._is_start_enough = is_start_enough
-        self._pause_s = pause_s
         self._deadline = Deadline(timeout / 1e9 or math.inf)
         self._revision = sent.revision
         self._services: list[Json] = []
@@ -214,7 +209,7 @@ class _Wait:
     ) -> None:
         self._index = ""
         self._text_histories = {}
-        for _ in poll(self._refresh, interval_s=self._pause_s, advice=self.goes_on()):
+        for _ in poll(self._refresh, interval_s=_LONG_POLL_PAUSE_S, advice=self.goes_on()):
             self._print_engine_warnings()
             if has_ended():
                 return

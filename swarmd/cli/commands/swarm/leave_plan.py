@@ -25,7 +25,7 @@ from swarmd.wire.errors import IS_REMOVED, NO_LEADER_WARNING, REMOVED_ADVICE
 def check_leave(client: Client, *, force: bool) -> Json:
     """Return the daemon's forecast for this node's data, or raise its refusal to leave.
 
-    The forecast of an older daemon is empty.
+    Docker's forecast is empty.
     """
     return client.find("/swarmd/node/leave", {"force": "1"} if force else None) or {}
 

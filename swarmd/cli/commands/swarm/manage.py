@@ -15,12 +15,11 @@ from swarmd.cli.flags.parse import unsigned
 from swarmd.client.http import ApiError, Client, path
 from swarmd.client.polling import pause
 from swarmd.defaults import API_PROBLEM, LISTEN_ADDRESS
-from swarmd.errors import ErrorCode, InvalidArgumentError, PreconditionError, SwarmError
+from swarmd.errors import ErrorCode, InvalidArgumentError, SwarmError
 from swarmd.lib.advice import Advice
 from swarmd.lib.printable import one_line
-from swarmd.model.features import DNS_CHALLENGE_LEVEL
 from swarmd.model.node_steps import advise_readdressing
-from swarmd.model.routing.routes import ACME_DNS, TRUSTED_PROXIES, networks
+from swarmd.model.routing.routes import TRUSTED_PROXIES, networks
 from swarmd.model.settings import BACKUP_SECRET, BACKUP_TO, ENCRYPT_DATA
 
 #: How long to wait until the API listens.  A manager checks those settings once a second.
@@ -217,11 +216,6 @@ def update(ctx: click.Context, session: Session, args: list[str], /, **flags: An
     swarm = client.get("/swarm")
     spec = merged_spec(swarm["Spec"], flags)
     labels = spec.get("Labels") or {}
-    if flags["acme_dns"] and labels.get(ACME_DNS):
-        # An older leader would store the label, and ignore it.
-        level = (client.find("/swarmd/versions") or {}).get("FeatureLevel", 0)
-        if level < DNS_CHALLENGE_LEVEL:
-            raise PreconditionError("--acme-dns needs swarmd 0.4: upgrade all managers")
     if (flags["backup_to"] or flags["backup_secret"]) and labels.get(BACKUP_TO):
         repository = {"Location": labels[BACKUP_TO], "SecretName": labels.get(BACKUP_SECRET, "")}
         client.post("/swarmd/backups/repository", repository)

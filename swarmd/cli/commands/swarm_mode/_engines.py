@@ -31,6 +31,8 @@ _TIMEOUT_S = 120.0
 class _RootClient(Client):
     """A client of one socket of a host."""
 
+    checks_version = False  # Docker's socket and swarmd's have the same `host`
+
     def __init__(self, login: str, socket_url: str) -> None:
         super().__init__(remote.url(login), _TIMEOUT_S)
         self._login = login

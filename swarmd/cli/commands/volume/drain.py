@@ -34,7 +34,7 @@ def drain(session: Session, args: list[str], *, move_data: bool, dry_run: bool) 
     node_id = node["ID"]
     moves, staying = forecast_drain(client, node_id)
     if staying and move_data:
-        # This says why a slot cannot move.  It also moves what older managers would leave.
+        # This says why a slot cannot move.  It also moves what managers of 0.6 would leave.
         requests = [{"Action": "move", "Slot": slot} for slot in staying]
         carry_out(client, requests, dry_run=dry_run, detach=False)
     else:

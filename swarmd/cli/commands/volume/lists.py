@@ -11,7 +11,7 @@ import click
 
 from swarmd.cli.command import FORMAT_HELP, Session, command, switch
 from swarmd.cli.commands.daily.target import find_target, qualify_slot
-from swarmd.cli.commands.volume.operations import describe_mode, explain_shared_home
+from swarmd.cli.commands.volume.operations import describe_mode
 from swarmd.cli.format.listing import Row, listed
 from swarmd.cli.format.tables import Json, age, natural_key, utc_now
 from swarmd.client.operations import OPERATIONS, local_time
@@ -131,8 +131,7 @@ def backups(session: Session, args: list[str], *, format_: str) -> None:
             "These hold the swarm's state. For the backups of volumes, name a service.", err=True
         )
     elif not rows:
-        hint = explain_shared_home(session.client, args[0])
-        click.echo(one_line(f"No backup has the name {args[0]}. {hint}".rstrip()), err=True)
+        click.echo(one_line(f"No backup has the name {args[0]}."), err=True)
 
 
 @command("ps")

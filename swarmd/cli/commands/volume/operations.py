@@ -28,7 +28,7 @@ from swarmd.errors import ErrorCode, InvalidArgumentError, PreconditionError, Sw
 from swarmd.lib.advice import Advice, NextStep, chain_steps, format_step, name_administrator
 from swarmd.lib.printable import in_values, one_line
 from swarmd.model.storage.saves import needs_person
-from swarmd.model.storage.volumes import NO_PLACE_FOR_BACKUPS, SHARED_HOME
+from swarmd.model.storage.volumes import NO_PLACE_FOR_BACKUPS
 from swarmd.model.storage.writers import advise_removing_containers
 
 AT_HELP = 'The last backup up to this time ("yesterday", "6h", "2026-12-24 18:00"), or with this id'
@@ -112,8 +112,6 @@ def restore(session: Session, args: list[str], /, *, at: str, node: str, **flags
         carry_out(client, [request], **flags)
         return
     backups = client.list("/swarmd/backups", {"of": args[0], "all": "1"})
-    if not backups and (hint := explain_shared_home(client, args[0])):
-        raise PreconditionError(one_line(hint))
     slots = sorted({backup["Slot"] for backup in backups})
     if len(slots) > 1:
         raise InvalidArgumentError(f"{args[0]} has backups of {', '.join(slots)}: name one of them")
@@ -144,19 +142,6 @@ def _choose_backup(client: Client, backups: Sequence[Json], at: str, slot: str) 
                 )
                 click.echo(one_line(warning), err=True)
     return chosen
-
-
-def explain_shared_home(client: Client, slot: str) -> str:
-    """Say under which other name the slot's data is backed up, or return "" if under its own.
-
-    A manager before 0.4 lists a home's backups only under its owner's name.
-    """
-    name = slot.partition(".")[0]
-    service = client.find(path("services", name)) if name else None
-    owner = service["Spec"]["Labels"].get(SHARED_HOME) if service else None
-    if not owner or owner == name:
-        return ""
-    return f"{name} is backed up and restored together with {owner}: name {owner}.1 instead."
 
 
 def describe_mode(backup: Json) -> str:
@@ -262,8 +247,8 @@ def _request_best_copy(client: Client, slot: str, mirror: Json | None, at: str, 
 
 
 def _has_repository(client: Client) -> bool:
-    """Return False only if the manager says that the swarm has none.  An older one may not say."""
-    return bool(client.get(OPERATIONS).get("HasRepository", True))
+    """Whether the swarm has a place for backups."""
+    return bool(client.get(OPERATIONS)["HasRepository"])
 
 
 def _choose_lost_backup(client: Client, slot: str, at: str) -> Json:

@@ -141,15 +141,7 @@ def grow(session: Session, args: list[str], *, size: int | None) -> None:
 def _grow_on_node(client: http.Client, node: str, size: int | None) -> None:
     if size == 0:
         raise InvalidArgumentError("a pool cannot shrink: give a larger --size, or none")
-    try:
-        answer = client.post(http.path("swarmd", "pools", node, "grow"), {"SizeBytes": size})
-    except http.ApiError as error:
-        if error.is_too_old:
-            raise PreconditionError(
-                "this needs swarmd 0.6: run `swarmd node upgrade --all`, or run "
-                "`sudo swarmd volume pool grow` on that host, with --size for a file"
-            ) from error
-        raise
+    answer = client.post(http.path("swarmd", "pools", node, "grow"), {"SizeBytes": size})
     grown = cast("http.Json", answer)
     free = size_text(grown["FreeBytes"])
     total = size_text(grown["TotalBytes"])

@@ -23,7 +23,6 @@ from swarmd.deploy.project import NoProjectError
 from swarmd.errors import InvalidArgumentError, PreconditionError
 from swarmd.lib.golang import size_bytes
 from swarmd.lib.printable import one_line
-from swarmd.model.features import BACKUP_KEYS_LEVEL, PROTECTION_LEVEL
 from swarmd.model.setting_types import LOCATION
 from swarmd.model.settings import BACKUP_TO
 from swarmd.model.storage.credentials import format_key_command
@@ -33,8 +32,6 @@ from swarmd.model.storage.protection import NO_BACKUP, Options, Plan, Status
 class _Swarm(NamedTuple):
     """What the command needs to know of the swarm."""
 
-    #: the swarm's feature level
-    level: int
     #: where the swarm keeps its backups; empty if it has no such place
     location: str
     #: where this machine keeps the password of the backups
@@ -113,11 +110,8 @@ def protect(session: Session, args: list[str], /, **flags: Any) -> None:
 def _inspect(client: Client) -> _Swarm:
     """Fetch what the command needs to know of the swarm.
 
-    Raises PreconditionError if the swarm is too old, or the user lacks the rights.
+    Raises PreconditionError if the user lacks the rights.
     """
-    level = (client.find("/swarmd/versions") or {}).get("FeatureLevel", 0)
-    if level < PROTECTION_LEVEL:
-        raise PreconditionError("this needs swarmd 0.5: run `swarmd node upgrade --all`")
     if client.is_limited():
         raise PreconditionError(
             "protecting data needs the role administer: ask an administrator to run this"
@@ -125,7 +119,7 @@ def _inspect(client: Client) -> _Swarm:
     swarm = client.get("/swarm")
     label = (swarm["Spec"].get("Labels") or {}).get(BACKUP_TO, "")
     location = label and LOCATION.parse(BACKUP_TO, label)
-    return _Swarm(level, location, backup_keys.locate_file(swarm["ID"]))
+    return _Swarm(location, backup_keys.locate_file(swarm["ID"]))
 
 
 def _find_project(session: Session) -> str:
@@ -183,10 +177,6 @@ def _renew_keys(client: Client, swarm: _Swarm, flags: Mapping[str, Any]) -> bool
     if not given_location or LOCATION.parse("--backup-to", given_location) != swarm.location:
         return False
     has_keys = backup_keys.has_exported_keys(swarm.location)
-    if swarm.level < BACKUP_KEYS_LEVEL:
-        if has_keys:
-            _say("The swarm keeps its keys: to change them, first run `swarmd node upgrade --all`.")
-        return False
     new_keys, lines = backup_keys.plan_renewal(client, swarm.file, swarm.location)
     if has_keys and not new_keys.keys:
         _say("The swarm has these keys already.")
@@ -210,8 +200,7 @@ def _renew_keys(client: Client, swarm: _Swarm, flags: Mapping[str, Any]) -> bool
 
 def _describe_file(client: Client, swarm: _Swarm) -> None:
     """Say where this machine keeps the backups' credentials, or warn if that file is outdated."""
-    can_compare = swarm.location and swarm.level >= BACKUP_KEYS_LEVEL
-    if can_compare and backup_keys.is_file_outdated(client, swarm.file):
+    if swarm.location and backup_keys.is_file_outdated(client, swarm.file):
         _say(
             f"{swarm.file} lacks the swarm's present keys or password, so a rebuild with it may "
             f"fail. To renew it, run `{format_key_command(swarm.location)}` without keys in the "
@@ -238,9 +227,6 @@ def _show_dry_run(client: Client, swarm: _Swarm, stack: str, flags: Mapping[str,
     _print_section("Not complete:", waits)
     if not _renew_keys(client, swarm, flags):
         _describe_file(client, swarm)
-    if swarm.level < BACKUP_KEYS_LEVEL:  # an older manager would send the keys to the nodes
-        _say("To see what a run would change, first run `swarmd node upgrade --all`.")
-        return
     try:
         _print_plan(stack, steps.plan_protection(client, stack, options))
     except ApiError as error:

@@ -67,11 +67,6 @@ def test_versions_are_listed_on_request_and_are_empty_for_a_node_that_never_repo
     assert cli("node", "ls", "--versions", "--format", "{{.SwarmdVersion}}").out == "0.3.1\n\n"
 
 
-def test_a_daemon_that_lists_no_versions_is_named_as_the_cause(cli: Cli) -> None:
-    cli.answers({"GET /nodes": [node(1)], "GET /info": INFO})
-    assert "on a manager with swarmd 0.3.0 or newer" in cli("node", "ls", "--versions").err
-
-
 def test_a_nodes_labels_and_availability_are_updated(cli: Cli) -> None:
     labelled = node(Spec={"Labels": {"a": "1", "b": "2"}, "Role": "manager"})
     line = f"POST /nodes/{node()['ID']}/update"

@@ -6,6 +6,7 @@ import pytest
 
 from swarmd.cli.commands import node_logs
 from swarmd.config import DaemonConfig
+from swarmd.errors import ErrorCode
 from tests.unit.cli.canned import Answer
 from tests.unit.cli.commands.helpers.node_logs import entry
 from tests.unit.cli.conftest import Cli
@@ -44,8 +45,7 @@ def test_following_waits_for_a_restart_and_ends_with_the_node(
     assert [one.get("after") for one in cli.canned.queries(LOGS)] == [None, *"77779"]
 
 
-def test_an_older_daemon_and_a_bad_count_get_the_next_step(cli: Cli) -> None:
-    assert "too old to show logs: upgrade it" in cli("node", "logs", "host2").err
+def test_a_bad_count_gets_the_next_step(cli: Cli) -> None:
     assert "use a whole number, or all" in cli("node", "logs", "-n", "x").err
 
 
@@ -56,7 +56,13 @@ def test_without_a_daemon_the_files_of_this_host_are_read(
     none = ("-H", f"unix://{tmp_path}/none", "node", "logs")
     assert "Cannot connect" in cli(*none).err
     write(tmp_path, "first", "last")
-    cli.answers({"GET /swarmd/nodes/self/logs": Answer({"message": "swarmd does not run: x"}, 503)})
+    cli.answers(
+        {
+            "GET /swarmd/nodes/self/logs": Answer(
+                {"message": "swarmd does not run: x"}, 503, code=ErrorCode.NOT_RUNNING
+            )
+        }
+    )
     for ran in (cli(*none, "-n", "1"), cli("node", "logs", "-n", "1")):
         assert ran.out == "1970-01-01T00:00:00.000Z INFO last\n"
         assert f"the log that it left in {tmp_path}" in ran.err

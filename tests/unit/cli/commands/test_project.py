@@ -7,11 +7,13 @@ from pathlib import Path
 import pytest
 
 from swarmd.client.http import path
-from swarmd.model.features import ROLLOUT_LEVEL
+from swarmd.model.features import OLDEST_LEVEL
 from tests.unit.cli.canned import Answer
 from tests.unit.cli.conftest import Cli
 from tests.unit.cli.objects import node
 
+NO_INSTALLATIONS = {"Installations": {}, "Missing": {}}
+HOMES = "POST /swarmd/stacks/shop/homes"
 FILE = """
 services:
   web: {image: r.test/web, secrets: [key, made], volumes: [data:/a, named:/b]}
@@ -31,6 +33,8 @@ def project(cli: Cli, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     cli.answers({**empty, "GET /nodes": [node()]})
     cli.answers({"GET /swarmd/volumes": {"Volumes": [], "Missing": []}})
     cli.answers({"POST /swarmd/stacks/shop/pull": {"Nodes": []}})
+    cli.answers({"GET /swarmd/versions": {"FeatureLevel": OLDEST_LEVEL, "Nodes": {}}})
+    cli.answers({"GET /swarmd/stacks/shop/installations": NO_INSTALLATIONS})
 
 
 def deleted(cli: Cli) -> list[str]:
@@ -60,7 +64,6 @@ def test_up_sends_a_login_only_for_an_image_that_needs_one(
         {f"GET {path('distribution', 'r.test/web:latest', 'json')}": Answer(found, status=status)}
     )
     cli.answers({"GET /info": {"Swarm": {"ControlAvailable": True}}})
-    cli.answers({"GET /swarmd/versions": {"FeatureLevel": ROLLOUT_LEVEL}})
     cli.answers({"GET /networks": [{"Id": "h", "Name": "host", "Scope": "swarm"}]})
     ran = cli("up", "--dry-run", *flags)
     assert ("your login for r.test is stored" in ran.out) == is_sent
@@ -84,6 +87,7 @@ def test_a_dry_run_refuses_a_build_without_its_sources(cli: Cli, build: str, wor
 
 def test_a_folder_with_a_long_name_is_refused_with_the_way_out(cli: Cli) -> None:
     Path("compose.yaml").write_text(f"name: {'x' * 60}\nservices: {{web: {{image: a}}}}")
+    cli.answers({f"GET /swarmd/stacks/{'x' * 60}/installations": NO_INSTALLATIONS})
     assert "give the stack a shorter name" in cli("up").err
 
 
@@ -120,18 +124,16 @@ def test_down_of_another_project_spares_the_named_volumes_of_this_folder(
     assert deleted(cli) == names.split()
 
 
-@pytest.mark.parametrize(
-    ("grants", "words"),
-    [([], "ask for the grant volume=old"), (["volume=o*"], "manager is too old")],
-)
 def test_up_does_not_take_a_hidden_volume_for_missing(
-    cli: Cli, monkeypatch: pytest.MonkeyPatch, grants: list[str], words: str
+    cli: Cli, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     file = "services: {db: {image: a, volumes: [old:/d]}}\nvolumes: {old: {external: true}}"
     Path("compose.yaml").write_text(file)
     monkeypatch.setattr("swarmd.client.http.Client.is_limited", lambda _: True)
-    cli.answers({"GET /swarmd/caller": {"Stacks": ["shop"], "Grants": grants}})
-    assert words in cli("up").err
+    cli.answers({"GET /swarmd/caller": {"Stacks": ["shop"], "Grants": []}})
+    refusal = {"Obstacle": "missing external", "Volume": "old"}
+    cli.answers({HOMES: {"Choices": [{"Refusal": refusal, "Volumes": {"old": []}}]}})
+    assert "ask for the grant volume=old" in cli("up").err
 
 
 @pytest.mark.parametrize(("host", "is_refused"), [("host1", True), ("host2", False)])
@@ -145,6 +147,7 @@ def test_up_refuses_a_folder_in_use_only_on_the_services_node(
     writers = {node()["ID"]: [{**writer, "Sources": ["/srv/db"], "AnonymousTargets": ["/logs"]}]}
     listed = {"Volumes": [], "Missing": [], "Writers": writers}
     cli.answers({"GET /nodes": [node(1), node(2)], "GET /swarmd/volumes": listed})
+    cli.answers({HOMES: {"Choices": [{"NodeID": node(int(host[-1]))["ID"]}]}})
     text = (
         "container old on host1 writes to /srv/db. Its anonymous volume at /logs is not taken over"
     )
@@ -161,7 +164,7 @@ def test_up_starts_no_stopped_server_without_its_anonymous_volume(
     stopped = {"ID": "s", "Name": "shop_db", "Text": "completed in 9 s", "StoppedSlots": 1}
     volume = {"Name": "0f", "UsedBy": ["shop_db.1"], "IsAnonymous": is_anonymous}
     volume |= {"NodeID": node()["ID"], "State": "idle"}
-    cli.answers({"GET /services": [deployed], "GET /swarmd/versions": {"FeatureLevel": 9}})
+    cli.answers({"GET /services": [deployed]})
     cli.answers({"GET /swarmd/stacks/shop/progress": {"Services": [stopped]}})
     cli.answers({"GET /swarmd/volumes": {"Volumes": [volume], "Missing": []}})
     ran = cli("up", "--dry-run")

@@ -137,10 +137,3 @@ def test_any_down_joins_the_pages(cli: Cli) -> None:
     found = json.loads(cli("whatif", "--any-down", "--json").out)
     assert found == {"Hosts": [{"NodeID": "a"}, {"NodeID": "b"}]}
     assert cli.canned.queries("GET /swarmd/whatif")[1] == {"any-down": "1", "after": "a"}
-
-
-def test_an_older_leader_does_not_pass_for_one_that_found_nothing(cli: Cli) -> None:
-    cli.answers({"GET /swarmd/whatif": {"Services": [], "IsExact": True}})
-    ran = cli("whatif", "--any-down")
-    assert (ran.code, ran.out) == (1, "")
-    assert "too old for --any-down: upgrade it" in ran.err

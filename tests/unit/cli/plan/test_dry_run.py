@@ -156,7 +156,7 @@ def test_nothing_to_change_and_json(cli: Cli, compose_file: str) -> None:
     cli.answers({"POST /swarmd/plan": planned(answers=answers)})
     ran = cli("stack", "plan", "-c", compose_file, *ARGS)
     assert (ran.code, ran.out) == (0, "Nothing would change.\n")
-    assert ran.err == "The plan was not saved: this swarmd is too old\n"
+    assert ran.err.startswith("The plan was not saved: page not found")
     assert json.loads(cli("stack", "plan", "--json", "-c", compose_file, *ARGS).out) == []
 
 

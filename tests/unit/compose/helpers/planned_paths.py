@@ -3,13 +3,12 @@
 import json
 import sys
 from collections.abc import Collection, Mapping
-from dataclasses import replace
 from pathlib import Path
 
-from swarmd.compose.project.data import Swarm
 from swarmd.deploy.planner.data import plan_data
 from swarmd.deploy.project import Project
 from swarmd.errors import SwarmError
+from tests.unit.compose.helpers.labelled_swarm import LabelledSwarm
 
 
 def plan_folder(
@@ -24,12 +23,12 @@ def plan_folder(
         "Spec": {"Availability": "active", "Labels": {}},
     }
     copies = [{"Name": n, "NodeID": "n1", "State": "idle", "Driver": "local"} for n in volumes]
-    swarm = Swarm(
+    swarm = LabelledSwarm(
         services=services or {},
         nodes={"n1": node},
         volumes=lambda: {"Volumes": copies, "Missing": []},
     )
-    plan = plan_data(project, project.load()[0], replace(swarm, takes_folders=lambda: True))
+    plan = plan_data(project, project.load()[0], swarm)
     specs = plan.specs(plan.files.loaded)
     folders = {f.volume: [f.file_name, f.is_written, sorted(f.covered)] for f in plan.files.folders}
     payloads = [*specs.secrets.specs.values(), *specs.configs.specs.values()]

@@ -9,6 +9,7 @@ from swarmd.compose.project.data import Swarm
 from swarmd.compose.selection import chosen
 from swarmd.deploy.planner.data import DataPlan, plan_data
 from swarmd.deploy.project import Project
+from tests.unit.compose.helpers.labelled_swarm import LabelledSwarm
 
 TOP = """
 volumes:
@@ -51,7 +52,7 @@ def swarm(
             {"NodeID": key, "Hostname": key, "Error": "it is down"} for key in silent.split()
         ],
     }
-    return Swarm(services=services or {}, nodes=nodes, volumes=lambda: listed)
+    return LabelledSwarm(services=services or {}, nodes=nodes, volumes=lambda: listed)
 
 
 def planned(folder: Path, there: Swarm | None = None, asked: str = "", **services: str) -> DataPlan:

@@ -7,6 +7,7 @@ from swarmd.compose import api
 from swarmd.compose.project.data import Swarm
 from swarmd.deploy.answers import NodeImage, Verdict
 from swarmd.deploy.sources import DeployedProject
+from tests.unit.compose.helpers.labelled_swarm import LabelledSwarm
 
 DATA: api.Volume = {
     "Name": "s_data",
@@ -33,7 +34,7 @@ class Known:
 
     def look_at(self, _stack: str, ignored_nodes: Collection[str]) -> Swarm:
         node: api.Node = {"Spec": {"Labels": {}}, "Status": {"State": "ready"}}
-        return Swarm(
+        return LabelledSwarm(
             services=self.services,
             nodes={
                 key: {
@@ -44,11 +45,8 @@ class Known:
             },
             volumes=lambda: {"Volumes": [], "Missing": [], **self.volumes},
             ignored_nodes=ignored_nodes,
-            versions=self.fetch_versions,
+            versions=lambda: {"FeatureLevel": self.level},
         )
-
-    def fetch_versions(self) -> api.Versions:
-        return {"FeatureLevel": self.level}
 
     def fetch_project(self, _stack: str) -> DeployedProject:
         return DeployedProject()

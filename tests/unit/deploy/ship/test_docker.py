@@ -27,7 +27,10 @@ def program(tmp_path, monkeypatch) -> None:
     monkeypatch.delenv("DOCKER_CONTEXT", raising=False)
 
 
-@pytest.mark.parametrize(("answers", "verbs"), [(ANSWERS, "build"), ({}, "version build image")])
+@pytest.mark.parametrize(
+    ("answers", "verbs"),
+    [(ANSWERS, "build"), ({"GET /_ping": Answer(status=404)}, "version build image")],
+)
 def test_docker_is_asked_only_if_the_socket_fails(tmp_path, monkeypatch, answers, verbs) -> None:
     with serving(tmp_path, answers) as engine:
         monkeypatch.setenv("DOCKER_HOST", engine.host)

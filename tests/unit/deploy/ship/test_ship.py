@@ -183,10 +183,14 @@ def test_the_missing_layers_travel_uncompressed_in_either_store(tmp_path: Path, 
     config = config_of(inspected(b"base", b"zipped", b"plain"))
     sent = io.BytesIO()
     write_archive(sent, config, saved(tmp_path, config, b"base", compress(b"zipped"), b"plain"), 1)
-    assert list(contents(sent.getvalue()).values()) == [config, b"zipped", b"plain"]
+    assert list(contents(zstd.decompress(sent.getvalue())).values()) == [
+        config,
+        b"zipped",
+        b"plain",
+    ]
 
     verifier = BuiltVerifier(NAME, digest_of(config), {digest_of(b"base"): 4}, 1 << 20)
-    files = contents(verifier.feed(gzip.decompress(sent.getvalue())) + verifier.finish())
+    files = contents(verifier.feed(zstd.decompress(sent.getvalue())) + verifier.finish())
     [entry] = json.loads(files["index.json"])["manifests"]
     [manifest] = [data for data in files.values() if digest_of(data) == entry["digest"]]
     assert [layer["size"] for layer in json.loads(manifest)["layers"]] == [4, 6, 5]

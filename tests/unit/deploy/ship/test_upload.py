@@ -1,6 +1,5 @@
 """How layers leave the engine, in which form they travel, and when their copies are made."""
 
-import gzip
 import io
 import json
 import tarfile
@@ -43,8 +42,8 @@ def save(*, is_by_digest: bool = True) -> list[bytes]:
 class Manager:
     """A client of a manager that has so many of the layers."""
 
-    def __init__(self, known: int, **more: object) -> None:
-        self._layers = {"Chains": chains(IMAGE["RootFS"]["Layers"][:known]), **more}
+    def __init__(self, known: int) -> None:
+        self._layers = {"Chains": chains(IMAGE["RootFS"]["Layers"][:known])}
         self.steps: list[str] = []
         self.body = b""
         self.is_streamed = False
@@ -83,21 +82,18 @@ def test_no_deployment_waits_for_spare_copies(known: int) -> None:
 
 
 @pytest.mark.parametrize(
-    ("compressions", "is_by_digest", "driver", "unpack", "is_streamed"),
+    ("is_by_digest", "driver", "is_streamed"),
     [
-        (["gzip", "zstd"], True, IMAGE["GraphDriver"], zstd.decompress, True),
-        (["gzip", "zstd"], False, IMAGE["GraphDriver"], zstd.decompress, False),
-        (["gzip", "zstd"], True, {"Data": None}, zstd.decompress, False),
-        (None, True, IMAGE["GraphDriver"], gzip.decompress, False),
+        (True, IMAGE["GraphDriver"], True),
+        (False, IMAGE["GraphDriver"], False),
+        (True, {"Data": None}, False),
     ],
-    ids=["classic store", "old engine", "containerd store", "old manager"],
+    ids=["classic store", "old engine", "containerd store"],
 )
-def test_only_the_config_and_the_missing_layer_travel_in_a_form_that_the_manager_reads(
-    compressions, is_by_digest, driver, unpack, is_streamed
-) -> None:
-    manager = Manager(1, **({"Compressions": compressions} if compressions else {}))
+def test_only_the_config_and_the_missing_layer_travel(is_by_digest, driver, is_streamed) -> None:
+    manager = Manager(1)
     ship(manager, save(is_by_digest=is_by_digest), {**IMAGE, "GraphDriver": driver}).wait(SILENT)
-    assert list(contents(unpack(manager.body)).values()) == [CONFIG, LAYERS[1]]
+    assert list(contents(zstd.decompress(manager.body)).values()) == [CONFIG, LAYERS[1]]
     assert manager.is_streamed == is_streamed
 
 
@@ -116,7 +112,7 @@ def test_an_export_that_ends_early_fails_the_upload() -> None:
     with pytest.raises(
         PreconditionError, match=r"nothing was deployed: .*`docker save` is damaged"
     ):
-        ship(Manager(1, Compressions=["zstd"]), save()[:-10])
+        ship(Manager(1), save()[:-10])
 
 
 @pytest.fixture

@@ -112,7 +112,7 @@ def test_a_manager_that_cannot_search_does_not_ignore_a_pattern(cli: Cli) -> Non
     knows_web(cli, frame(1, f"{origin(1)} one\n"))
     ran = cli("service", "logs", "--grep", "two", "web")
     assert (ran.code, ran.out) == (1, "")
-    assert ran.err.startswith("--grep needs swarmd 0.3")
+    assert ran.err.startswith("Docker's engine cannot search")
 
 
 def test_a_terminal_gets_a_containers_colours_and_none_of_its_commands(

@@ -15,12 +15,11 @@ UPDATE = f"POST /services/{service('night')['ID']}/update"
     [
         (Answer(b""), (), 0, 0),
         (Answer({"message": "page not found"}, 404), (), 0, 1),
-        (Answer({"message": "the swarmd of these managers is too old for runs"}, 400), (), 0, 1),
         (Answer({"message": "page not found"}, 404), ("--", "true"), 1, 0),
         (Answer({"message": "the leader did not confirm it"}, 503), (), 1, 0),
     ],
 )
-def test_only_an_older_swarm_gets_an_update(
+def test_only_dockers_swarm_gets_an_update(
     cli: Cli, answer: Answer, args: tuple[str, ...], code: int, updates: int
 ) -> None:
     job = service("night")

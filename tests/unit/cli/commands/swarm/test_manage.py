@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from swarmd.errors import ErrorCode
 from tests.unit.cli.canned import Answer
 from tests.unit.cli.conftest import Cli
 from tests.unit.cli.objects import node
@@ -87,12 +88,11 @@ def test_a_node_joins_and_says_as_what(cli: Cli) -> None:
 
 
 def test_a_refused_join_says_what_to_do(cli: Cli) -> None:
-    for message, advice in (
-        ("invalid join token", "'swarmd swarm join-token worker'"),
-        ("cannot connect to 10.0.0.1:2377: Connection refused", "a manager that is up"),
-        ("10.0.0.1:2377 does not answer", "2377/tcp"),
+    for message, code, advice in (
+        ("invalid join token", None, "'swarmd swarm join-token worker'"),
+        ("10.0.0.1:2377 does not answer", ErrorCode.UNREACHABLE, "2377/tcp"),
     ):
-        cli.answers({"POST /swarm/join": Answer({"message": message}, 503)})
+        cli.answers({"POST /swarm/join": Answer({"message": message}, 503, code=code)})
         ran = cli("swarm", "join", "--token", "t", "10.0.0.1:2377")
         assert ran.code == 1
         assert ran.err.startswith(f"Error response from daemon: {message}\n")
