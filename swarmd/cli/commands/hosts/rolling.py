@@ -14,7 +14,7 @@ import click
 
 from swarmd.cli.command import Session, command, repeated, switch
 from swarmd.cli.commands.hosts import remote, tunnels, turns
-from swarmd.cli.commands.hosts.facts import Facts, package_for
+from swarmd.cli.commands.hosts.facts import Facts, Package, package_for
 from swarmd.cli.commands.hosts.tunnel_ends import End, Pair
 from swarmd.cli.commands.swarm.encryption import describe_plain_traffic
 from swarmd.cli.commands.volume.drain import cancel_moves, follow_moves
@@ -26,7 +26,7 @@ from swarmd.client.operations import OPERATIONS
 from swarmd.client.polling import retry
 from swarmd.errors import InvalidArgumentError, PreconditionError, SwarmError, UnavailableError
 from swarmd.lib.printable import quote_word
-from swarmd.model.features import LEVEL_0_7
+from swarmd.model.features import LEVEL_0_7, OLDEST_LEVEL, RELEASES, WAY_UP
 from swarmd.model.networking.encryption import WAY_OUT
 from swarmd.model.storage.volumes import SHARED_HOME
 
@@ -61,9 +61,11 @@ def upgrade(session: Session, args: list[str], /, **flags: Any) -> None:
 
     Containers keep running.  It stops at the first trouble.  Run it again to go on.
     """
-    fleet = _Fleet(session, args, flags)
+    fleet = _Fleet(session, args, flags, checks_version=False)
     hosts = fleet.hosts()
     packages = remote.packages(flags["package"], [host for _, host in hosts])
+    is_on_way_up = bool(packages) and all(map(_is_oldest_release, packages))
+    remote.refuse([] if is_on_way_up else [fleet.describe_unsupported_nodes()])
     pending_upgrades = []
     problems = []
     for node, host in hosts:
@@ -84,7 +86,7 @@ def upgrade(session: Session, args: list[str], /, **flags: Any) -> None:
         else:
             pending_upgrades.append((node, host, package))
             problems.append(fleet.quorum_trouble(node))
-    pairs = fleet.find_encrypting_pairs(hosts)
+    pairs = [] if is_on_way_up else fleet.find_encrypting_pairs(hosts)
     if pending_upgrades:
         problems += fleet.check_tunnels(pairs)
     remote.refuse(problems)
@@ -102,6 +104,12 @@ def upgrade(session: Session, args: list[str], /, **flags: Any) -> None:
         remote.say(f"{host.name}: runs swarmd {package.version}")
     if pairs and not flags["dry_run"]:
         fleet.wait_for_encryption()
+
+
+def _is_oldest_release(package: Package) -> bool:
+    """Whether the package has the version that can share a swarm with all earlier ones."""
+    version = package.version.rpartition(":")[2]  # without Debian's epoch
+    return version.startswith(f"{RELEASES[OLDEST_LEVEL]}.")
 
 
 @command("reboot", "[NODE...]", count=(0, None))
@@ -198,10 +206,13 @@ def _stopping_at(host: Facts) -> Iterator[None]:
 class _Fleet:
     """The nodes that a command names, and the waits between its steps."""
 
-    def __init__(self, session: Session, names: Sequence[str], flags: Json) -> None:
+    def __init__(
+        self, session: Session, names: Sequence[str], flags: Json, *, checks_version: bool = True
+    ) -> None:
         if bool(names) == flags["all"]:
             raise InvalidArgumentError("name some nodes, or give --all")
         self._client = Client(session.host, _REQUEST_TIMEOUT_S)
+        self._client.checks_version = checks_version
         self._names = names
         self._flags = flags
         self.allows_outage: bool = flags["allow_outage"]
@@ -254,6 +265,25 @@ class _Fleet:
         nodes = self._client.list("/nodes")
         return turns.quorum_trouble(node, nodes, allows_outage=self.allows_outage)
 
+    def describe_unsupported_nodes(self) -> str:
+        """Return a refusal if a node has a version before 0.6.0, or else ""."""
+        versions = self._client.find("/swarmd/versions")
+        if versions is None:  # the call came with 0.3
+            return f"This swarm is older than 0.6.0. {WAY_UP}."
+        levels = {node_id: node["FeatureLevel"] for node_id, node in versions["Nodes"].items()}
+        old_nodes = [
+            node
+            for node in self._client.list("/nodes")
+            if levels.get(node["ID"], OLDEST_LEVEL) < OLDEST_LEVEL and not turns.has_left(node)
+        ]
+        if not old_nodes:
+            return ""
+        names = ", ".join(sorted(map(turns.name_of, old_nodes)))
+        refusal = f"The swarmd of {names} is older than 0.6.0. {WAY_UP}."
+        if any(node["Status"]["State"] == "down" for node in old_nodes):
+            return f"{refusal} Remove a node whose host is gone for good."
+        return refusal
+
     def find_encrypting_pairs(self, hosts: Sequence[tuple[Json, Facts]]) -> list[Pair]:
         """Return the pairs in which these hosts encrypt, once all nodes are upgraded."""
         named_ids = {node["ID"] for node, _ in hosts}
@@ -286,7 +316,7 @@ class _Fleet:
 
     def _list_older_nodes(self) -> list[str]:
         """Return the names of the ready nodes whose version does not encrypt by default."""
-        versions = (self._client.find("/swarmd/versions") or {}).get("Nodes", {})
+        versions = self._client.get("/swarmd/versions")["Nodes"]
         return [
             turns.name_of(node)
             for node in self._client.list("/nodes")

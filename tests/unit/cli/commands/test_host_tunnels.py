@@ -12,9 +12,11 @@ from swarmd.cli.commands.swarm_mode import take_over
 from swarmd.client import remembered
 from swarmd.client.http import Client
 from swarmd.errors import UnavailableError
-from swarmd.model.features import LEVEL_0_7
+from swarmd.model.features import LEVEL_0_7, WAY_UP
+from swarmd.model.names import LEFT_MESSAGE
 from swarmd.model.networking.encryption import Encryption
 from swarmd.model.settings import ENCRYPT_DATA
+from tests.unit.cli.canned import Answer
 from tests.unit.cli.commands.helpers.hosts import BARE
 from tests.unit.cli.commands.swarm_mode.helpers.listed import Listed
 
@@ -77,6 +79,7 @@ def answer_as_swarm(cli, addresses: dict[str, str], labels=None, services=()) ->
             **{f"GET /nodes/{node['ID']}": node for node in nodes},
             "GET /swarm": {"Spec": {"Labels": labels}},
             "GET /services": list(services),
+            "GET /swarmd/versions": {"Nodes": {name: {"FeatureLevel": 11} for name in addresses}},
         }
     )
 
@@ -224,6 +227,41 @@ def test_an_upgrade_ends_with_encrypted_traffic_or_says_otherwise(
     cli.answers({"GET /swarmd/versions": {"Nodes": levels}, "GET /swarmd/problems": problems})
     ran = cli("node", "upgrade", "--timeout=1", *names)
     assert (ran.code, installed, words in ran.out + ran.err) == (code, list(names), True), ran
+
+
+@pytest.mark.parametrize(
+    ("status", "refusal"),
+    [
+        ({"State": "ready"}, f"The swarmd of h3 is older than 0.6.0. {WAY_UP}.\n"),
+        ({"State": "down"}, "Remove a node whose host is gone"),
+        ({"State": "down", "Message": LEFT_MESSAGE}, ""),
+    ],
+)
+def test_an_upgrade_is_refused_beside_a_node_before_0_6(cli, installed, status, refusal) -> None:
+    answer_as_swarm(cli, PRIVATE)
+    nodes = [build_node(name, address) for name, address in PRIVATE.items()]
+    nodes[2]["Status"] |= status
+    levels = {"h1": {"FeatureLevel": 11}, "h3": {"FeatureLevel": 10}}
+    cli.answers({"GET /nodes": nodes, "GET /swarmd/versions": {"Nodes": levels}})
+    ran = cli("node", "upgrade", "h1")
+    assert (ran.code, installed) == ((1, []) if refusal else (0, ["h1"]))
+    assert refusal in ran.err
+
+
+@pytest.mark.parametrize(
+    "versions",
+    [{"Nodes": {name: {"FeatureLevel": 10} for name in PUBLIC}}, Answer({"message": "no"}, 404)],
+    ids=["0.5", "0.2"],
+)
+def test_a_swarm_before_0_6_gets_only_that_version(cli, installed, monkeypatch, versions) -> None:
+    answer_as_swarm(cli, PUBLIC, services=[VPN])  # which would stop the encryption of 0.7
+    monkeypatch.setattr(rolling._Fleet, "wait_for_services", lambda *_: None)
+    cli.answers({"GET /_ping": Answer(level=10), "GET /swarmd/versions": versions})
+    assert WAY_UP in cli("node", "upgrade", "--all").err
+    assert installed == []
+
+    monkeypatch.setattr(remote, "packages", lambda *_: [Package("0.6.1", "amd64")])
+    assert (cli("node", "upgrade", "--all").code, installed) == (0, list(PUBLIC))
 
 
 def build_docker_swarm(addresses: dict[str, str], setting: str) -> Listed:

@@ -484,6 +484,7 @@ def test_the_entry_of_a_node_that_has_left_is_skipped(cli, monkeypatch, tmp_path
         {
             "GET /nodes": [left, node("new", "worker") | named],
             "GET /nodes/old": left,
+            "GET /swarmd/versions": {"Nodes": {}},
             "GET /swarm": {"Spec": {}},
             "GET /swarmd/whatif": {"Services": []},
             f"GET {OPERATIONS}": {"Homes": []},
