@@ -1,10 +1,10 @@
 """Reads a folder, or an archive that may be compressed, as a stream in tar's format."""
 
-import bz2
 import contextlib
 import errno
 import gzip
 import hashlib
+import io
 import lzma
 import os
 import re
@@ -12,21 +12,20 @@ import stat
 import sys
 import tarfile
 import zlib
-from collections.abc import Callable, Iterator, Mapping
-from io import BufferedIOBase, BufferedReader, BytesIO
+from collections.abc import Iterator
 from pathlib import Path
-from typing import NamedTuple, cast
+from typing import IO, NamedTuple, cast
 
 from swarmd.client.files import STDIN, explained
 from swarmd.errors import InvalidArgumentError
 from swarmd.ports.volumes import ARCHIVED_ATTRIBUTES
 
+if sys.version_info >= (3, 14):
+    from compression import zstd
+else:
+    from backports import zstd
+
 _CHUNK_BYTES = 256 << 10
-_DECOMPRESSORS: Mapping[bytes, Callable[[BufferedReader], BufferedIOBase]] = {
-    b"\x1f\x8b": lambda file: gzip.GzipFile(fileobj=file),
-    b"BZh": bz2.BZ2File,
-    b"\xfd7zXZ": lzma.LZMAFile,
-}
 #: GNU tar escapes these characters in the name of an extended attribute.
 _KEYWORD_ESCAPES = str.maketrans({"%": "%25", "=": "%3D"})
 #: Maps the attribute of each binary ACL to a pattern for its text form.  An access ACL matters only
@@ -100,15 +99,15 @@ def open_source(name: str) -> Iterator[TarStream]:
         return
     with contextlib.ExitStack() as stack:
         with explain_errors(name):
-            if name == STDIN:
-                raw = cast("BufferedReader", sys.stdin.buffer)
-            else:
-                raw = stack.enter_context(Path(name).open("rb"))
-            magic = next(filter(raw.peek().startswith, _DECOMPRESSORS), None)
-            file = stack.enter_context(_DECOMPRESSORS[magic](raw)) if magic else raw
+            raw = sys.stdin.buffer if name == STDIN else stack.enter_context(Path(name).open("rb"))
+            source = _Rewindable(raw)
+            archive = stack.enter_context(tarfile.open(fileobj=source))
+            first_entry = archive.next()
+            # The node gets the archive's own bytes, since `tarfile` would fill in sparse files.
+            file = cast("IO[bytes]", archive.fileobj)
+            file.seek(0)
+            source.keeps_bytes = False
             head = file.read(_CHUNK_BYTES)
-            with tarfile.open(fileobj=BytesIO(head), mode="r:") as archive:
-                first_entry = archive.next()
 
         def generate() -> Iterator[bytes]:
             yield head
@@ -120,6 +119,33 @@ def open_source(name: str) -> Iterator[TarStream]:
             os.fstat(raw.fileno()).st_size,
             first_entry.name if first_entry else ".",
         )
+
+
+class _Rewindable(io.BufferedIOBase):
+    """Lets `tarfile` try each compression, also on a pipe, by keeping the bytes that it has read.
+
+    Its mode for pipes would not do: that checks no checksum of gzip, and ends at a second stream.
+    """
+
+    keeps_bytes = True
+
+    def __init__(self, file: IO[bytes]) -> None:
+        self._file = file
+        self._kept = io.BytesIO()
+
+    def read(self, size: int | None = -1) -> bytes:
+        assert size is not None
+        kept = self._kept.read(size)
+        fresh = self._file.read(size - len(kept))
+        if self.keeps_bytes:
+            self._kept.write(fresh)
+        return kept + fresh
+
+    def seekable(self) -> bool:
+        return True
+
+    def seek(self, offset: int, whence: int = os.SEEK_SET) -> int:
+        return self._kept.seek(offset, whence)
 
 
 def _check_acls(chunks: Iterator[bytes]) -> Iterator[bytes]:
@@ -171,9 +197,17 @@ def explain_errors(name: str) -> Iterator[None]:
         raise InvalidArgumentError(
             f'{explained(error)}. Run this as root, or pipe `sudo tar -C FOLDER --xattrs -c .` to the source "-"'
         ) from error
-    except (tarfile.TarError, EOFError, zlib.error, lzma.LZMAError, gzip.BadGzipFile) as error:
+    except (
+        tarfile.TarError,
+        EOFError,
+        zlib.error,
+        lzma.LZMAError,
+        gzip.BadGzipFile,
+        zstd.ZstdError,
+    ) as error:
+        reason = str(error).partition(":\n")[0]  # then `tarfile` lists each compression
         raise InvalidArgumentError(
-            f"{name} is damaged, or no tar archive ({error}): name a folder, or an archive that is "
+            f"{name} is damaged, or no tar archive ({reason}): name a folder, or an archive that is "
             "plain or compressed with gzip, bzip2 or xz"
         ) from error
     except OSError as error:

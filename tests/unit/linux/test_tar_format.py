@@ -1,9 +1,15 @@
 """How GNU tar reads the end of an archive, and the headers that swarmd writes."""
 
+import bz2
+import contextlib
+import gzip
 import io
+import lzma
 import os
+import random
 import tarfile
-from collections.abc import AsyncIterator
+import threading
+from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
 
 import pytest
@@ -96,3 +102,49 @@ def test_an_acl_that_would_be_lost_is_refused(
                     list(source.chunks)
             else:
                 assert b"".join(source.chunks) == path.read_bytes()
+
+
+@contextlib.contextmanager
+def piped(data: bytes, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+    """Standard input is a pipe with these bytes."""
+    reader, writer = os.pipe()
+
+    def write() -> None:
+        with contextlib.suppress(BrokenPipeError), os.fdopen(writer, "wb") as pipe:
+            pipe.write(data)
+
+    thread = threading.Thread(target=write)
+    thread.start()
+    with os.fdopen(reader) as stdin:
+        monkeypatch.setattr("sys.stdin", stdin)
+        yield
+    thread.join()
+
+
+def make_large_archive() -> bytes:
+    content = random.Random(1).randbytes(300_000)
+    member = tarfile.TarInfo("first")
+    member.size = len(content)
+    with tarfile.open(fileobj=(buffer := io.BytesIO()), mode="w") as archive:
+        archive.addfile(member, io.BytesIO(content))
+    return buffer.getvalue()
+
+
+@pytest.mark.parametrize("compress", [bytes, gzip.compress, bz2.compress, lzma.compress])
+def test_the_compression_of_a_pipe_is_found(compress, monkeypatch: pytest.MonkeyPatch) -> None:
+    data = make_large_archive()
+    in_two_streams = compress(data[:200_000]) + compress(data[200_000:])
+    with piped(in_two_streams, monkeypatch), open_source("-") as source:
+        assert source.first_name == "first"
+        assert b"".join(source.chunks) == data
+
+
+def test_a_wrong_checksum_fails_the_stream(monkeypatch: pytest.MonkeyPatch) -> None:
+    damaged = bytearray(gzip.compress(make_large_archive()))
+    damaged[-8] ^= 1
+    with (
+        piped(bytes(damaged), monkeypatch),
+        open_source("-") as source,
+        pytest.raises(InvalidArgumentError, match="is damaged"),
+    ):
+        list(source.chunks)
