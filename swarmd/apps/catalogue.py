@@ -191,4 +191,4 @@ def _read_text(path: Path) -> str:
     try:
         return path.read_bytes().decode("utf-8-sig")
     except UnicodeDecodeError:
-        raise InvalidArgumentError(f"{path.name} must be UTF-8 text") from None
+        raise InvalidArgumentError(f"{path.name} must be UTF-8 text: save it as UTF-8") from None

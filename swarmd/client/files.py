@@ -1,6 +1,5 @@
 """Reads files that a user names, with Go's error messages."""
 
-import codecs
 import io
 import sys
 from pathlib import Path
@@ -40,35 +39,47 @@ def _read_up_to(name: str, count: int) -> bytes:
 
 
 def text(name: str) -> str:
-    """Read a text file and normalise its line endings; "-" is standard input.
+    """Read a UTF-8 file and normalise its line endings; "-" is standard input.
 
-    It may be UTF-8, or UTF-16 as Windows' shell writes it.  Raises InvalidArgumentError for another
-    encoding or an endless file, and OSError if the file cannot be read.
+    Raises InvalidArgumentError for another encoding or an endless file, and OSError if the file
+    cannot be read.
     """
+    return _decode(name, _read_text_bytes(name), "utf-8-sig")
+
+
+def yaml_text(name: str) -> str:
+    """Do what `text` does for a YAML file, in any encoding that PyYAML reads."""
+    from yaml.reader import Reader, ReaderError  # noqa: PLC0415 - slow to import
+
+    data = _read_text_bytes(name)
+    try:
+        encoding = Reader(data).encoding
+    except ReaderError:
+        encoding = "utf-8"  # the decoder or the parser names the line
+    return _decode(name, data, encoding)
+
+
+def _read_text_bytes(name: str) -> bytes:
     data = _read_up_to(name, MAX_TEXT_BYTES + 1)
     if len(data) > MAX_TEXT_BYTES:
         raise InvalidArgumentError(
             f"{name} has more than {MAX_TEXT_BYTES >> 20} MiB: name a smaller text file"
         )
-    encoding = _detect_encoding(data)
+    return data
+
+
+def _decode(name: str, data: bytes, encoding: str) -> str:
     try:
         decoded = data.decode(encoding)
     except UnicodeDecodeError as error:
-        line = data.count(b"\n", 0, error.start) + 1
+        line = error.object.count(b"\n", 0, error.start) + 1
         raise InvalidArgumentError(
-            f"{name}:{line}: the byte 0x{data[error.start]:02x} is not valid {encoding.upper()}: "
+            f"{name}:{line}: the byte 0x{error.object[error.start]:02x} is not valid UTF-8: "
             "save the file as UTF-8"
         ) from error
+    if "\0" in decoded:  # Latin letters in UTF-16 are valid UTF-8
+        raise InvalidArgumentError(f"{name} has a zero byte: save the file as UTF-8")
     return io.StringIO(decoded, newline=None).read()
-
-
-def _detect_encoding(data: bytes) -> str:
-    """Detect the encoding by its byte order mark, or by the zero byte of a Latin letter in UTF-16."""
-    if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
-        return "utf-16"
-    if len(data) > 1 and (data[0] == 0) != (data[1] == 0):
-        return "utf-16-be" if data[0] == 0 else "utf-16-le"
-    return "utf-8"
 
 
 def explained(error: OSError) -> str:

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self
 
 from swarmd import compose
-from swarmd.client.files import STDIN, explained, payload_data, text
+from swarmd.client.files import STDIN, explained, payload_data, text, yaml_text
 from swarmd.compose.pin import PIN_KEY, Pin, read_pin
 from swarmd.compose.project.mounts import Folder, LocalFile
 from swarmd.compose.reading.document import Place, parse
@@ -287,7 +287,7 @@ def find(
     folder = _project_directory(asked, files)
     if folder != start_folder and not asked.env_files:
         variables = _load_variables(asked, folder, variables, warn, root)
-    texts = {file: text(confine(root, file)) for file in files}
+    texts = {file: yaml_text(confine(root, file)) for file in files}
     given_name = _validate_name(asked.name or variables.get(NAME_VARIABLE, ""))
     chosen_name = given_name or _read_name(texts, variables)
     name = chosen_name or normalize_name(folder.name)

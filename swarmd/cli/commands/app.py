@@ -25,7 +25,7 @@ from swarmd.cli.flags.parse import positive_duration
 from swarmd.cli.plan.differences import objects
 from swarmd.cli.plan.dry_run import show_values_flag
 from swarmd.cli.plan.run import CHANGES, print_lines, show
-from swarmd.client.files import text
+from swarmd.client.files import yaml_text
 from swarmd.client.http import Client
 from swarmd.client.polling import retry
 from swarmd.deploy.commit import repeat_while_outdated
@@ -164,7 +164,7 @@ def _read_choices(flags: Mapping[str, Any]) -> apps.Choices:
         allows_new_passwords=flags.get("new_passwords", False),
         abandons_data=flags.get("abandon_data", False),
         discards_changes=flags.get("discard_changes", False),
-        override=flags["override"] and text(flags["override"]),
+        override=flags["override"] and yaml_text(flags["override"]),
     )
 
 

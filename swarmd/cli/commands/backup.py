@@ -207,7 +207,7 @@ def _format_backup_time(state: "State") -> str:
 def _read_passphrase(name: str, *, is_new: bool) -> str:
     """Read the passphrase from the file `name`, or else prompt for it.  There is no default."""
     if name:
-        passphrase = text(name).removeprefix(_BYTE_ORDER_MARK).split("\n", 1)[0]
+        passphrase = text(name).split("\n", 1)[0]
     elif sys.stdin.isatty():
         passphrase = click.prompt(
             "Passphrase",

@@ -10,7 +10,7 @@ import click
 
 from swarmd.cli.command import Session, command, switch
 from swarmd.client.docker_swarm import read_objects
-from swarmd.client.files import STDIN, text
+from swarmd.client.files import STDIN, yaml_text
 from swarmd.client.http import ApiError, Client, Json, filters
 from swarmd.defaults import API_HOST, ENGINE_HOST
 from swarmd.errors import InvalidArgumentError, PreconditionError, UnavailableError
@@ -70,7 +70,7 @@ def import_(  # noqa: PLR0913 - one for each flag
         import_swarm(imported, _read_swarm(engine or _default_engine(session.host)), stack or "")
     else:
         import_files(
-            imported, [(name, text(name)) for given in args for name in _list_files(given)]
+            imported, [(name, yaml_text(name)) for given in args for name in _list_files(given)]
         )
         imported.steps += [
             f"Name the subdirectory {folder} too if you want its files imported."

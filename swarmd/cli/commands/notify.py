@@ -58,7 +58,9 @@ def _read_address() -> str:
     try:
         return sys.stdin.buffer.read().decode("utf-8-sig").strip()
     except UnicodeDecodeError:
-        raise InvalidArgumentError("the address on stdin is not UTF-8 text") from None
+        raise InvalidArgumentError(
+            "the address on stdin is not UTF-8 text: save its file as UTF-8"
+        ) from None
 
 
 @command("test", "NAME", count=(1, 1))

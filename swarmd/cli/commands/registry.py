@@ -41,9 +41,11 @@ def login(session: Session, args: list[str], /, **flags: Any) -> None:
 def _read_account(username: str, *, from_stdin: bool) -> dict[str, str]:
     if username and from_stdin:
         try:
-            password = sys.stdin.buffer.read().decode().rstrip("\r\n")
+            password = sys.stdin.buffer.read().decode("utf-8-sig").rstrip("\r\n")
         except UnicodeDecodeError:
-            raise InvalidArgumentError("the password on stdin is not UTF-8 text") from None
+            raise InvalidArgumentError(
+                "the password on stdin is not UTF-8 text: save its file as UTF-8"
+            ) from None
     elif from_stdin or not sys.stdin.isatty():
         raise InvalidArgumentError("without a terminal, give --username and --password-stdin")
     else:

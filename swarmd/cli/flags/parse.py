@@ -168,7 +168,7 @@ def env(text: str, environment: Mapping[str, str]) -> str:
 def env_file(text: str, name: str, environment: Mapping[str, str]) -> list[str]:
     """Parse an `--env-file`.  A bare name takes its value from `environment`, or is left out."""
     variables: list[str] = []
-    for number, raw in enumerate(text.removeprefix("\ufeff").split("\n"), start=1):
+    for number, raw in enumerate(text.split("\n"), start=1):
         line = raw.lstrip()
         if not line or line.startswith("#"):
             continue

@@ -73,7 +73,7 @@ def parse_env_file(
     variables: dict[str, str] = {}
     visible = ChainMap(from_environment, variables)
     budget.take(len(from_environment) // _VARIABLES_PER_STEP)
-    lines = text.removeprefix("\ufeff").replace("\r\n", "\n")
+    lines = text.replace("\r\n", "\n")
     for line, key, value in _parse_assignments(lines, name, _read_value):
         if value is None:
             if key in from_environment:
@@ -108,7 +108,7 @@ def parse_as_compose(
     from_environment = dict(environment)
     visible = ChainMap(from_environment, variables)
     budget.take(len(from_environment) // _VARIABLES_PER_STEP)
-    lines = text.removeprefix("\ufeff").replace("\r\n", "\n")
+    lines = text.replace("\r\n", "\n")
     for line, key, value in _parse_assignments(lines, name, _read_compose_value):
         if value is None:
             if key in from_environment:
@@ -161,7 +161,7 @@ def _read_compose_value(text: str, at: int) -> tuple[_Value, int]:
 
 def has_compose_syntax(text: str) -> bool:
     """Return whether an `env_file` has a line that Compose accepts and Docker's stacks refuse."""
-    return any(_COMPOSE_ONLY.match(line) for line in text.removeprefix("\ufeff").split("\n"))
+    return any(_COMPOSE_ONLY.match(line) for line in text.split("\n"))
 
 
 def parse_service_env(text: str, name: str) -> list[tuple[str, str | None]]:
@@ -170,7 +170,7 @@ def parse_service_env(text: str, name: str) -> list[tuple[str, str | None]]:
     A name without `=` gets the value None.
     """
     variables: list[tuple[str, str | None]] = []
-    for number, raw in enumerate(text.removeprefix("\ufeff").split("\n"), 1):
+    for number, raw in enumerate(text.split("\n"), 1):
         line = raw.lstrip().removesuffix("\r")
         if not line or line.startswith("#"):
             continue

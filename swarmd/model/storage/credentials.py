@@ -5,7 +5,6 @@ The swarm keeps that text as a secret.  The user keeps it in a file, with which 
 rebuilt from its backups.
 """
 
-import codecs
 import hashlib
 import re
 from collections.abc import Iterator, Mapping, Sequence
@@ -78,12 +77,11 @@ def read_credentials(data: bytes, what: str) -> dict[str, str]:
     Values are literal, except that quotes around them are removed.  No error quotes the text.
     """
     try:
-        is_utf16 = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
-        text = data.decode("utf-16" if is_utf16 else "utf-8-sig")
+        text = data.decode("utf-8-sig")
     except UnicodeDecodeError:
         text = None
     if text is None or "\0" in text:
-        raise InvalidArgumentError(f"{what} is not text: write {PASSWORD}=… into it")
+        raise InvalidArgumentError(f"{what} is not UTF-8 text: save {PASSWORD}=… as UTF-8")
     lines = [line.strip() for line in text.strip().split("\n")]
     is_bare = len(lines) == 1 and not _ASSIGNMENT.fullmatch(lines[0])
     variables = {PASSWORD: lines[0]} if is_bare else dict(_parse_assignments(lines, what))

@@ -11,7 +11,7 @@ from tests.unit.compose.files import loaded, refusal, service
     ("text", "found"),
     [
         ("", {}),
-        ("\ufeffA=1\r\nB=2\r\n", {"A": "1", "B": "2"}),
+        ("A=1\r\nB=2\r\n", {"A": "1", "B": "2"}),
         ("# c\n\n  A=1\n  # end", {"A": "1"}),
         ("export A = two words # c\n", {"A": "two words"}),
         ("A=\nB='x $A'\n", {"A": "", "B": "x $A"}),

@@ -21,7 +21,6 @@ CLEAN = f"RESTIC_PASSWORD={PASSWORD}\nAWS_ACCESS_KEY_ID=key\n"
     [
         CLEAN.encode(),
         CLEAN.replace("\n", "\r\n").encode("utf-8-sig"),
-        CLEAN.encode("utf-16"),
         f"# backups\n\nexport RESTIC_PASSWORD='{PASSWORD}'\n AWS_ACCESS_KEY_ID = \"key\"".encode(),
     ],
 )
@@ -39,7 +38,8 @@ def test_a_single_bare_line_is_the_password() -> None:
         (b"hunter2", "at least 20 characters"),
         (b"AWS_ACCESS_KEY_ID=hunter2 and twenty more", "needs a RESTIC_PASSWORD"),
         (f"{CLEAN}RESTIC_PASSWORD_COMMAND=hunter2".encode(), "line 3 of f: write NAME=value"),
-        (b"\xff\x00hunter2", "is not text"),
+        (b"\xff\x00hunter2", "f is not UTF-8 text"),
+        (CLEAN.encode("utf-16"), "f is not UTF-8 text: save .* as UTF-8"),
     ],
 )
 def test_wrong_credentials_are_refused_without_being_quoted(data: bytes, error: str) -> None:

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from swarmd import compose
 from swarmd.cli.format.tables import Json
-from swarmd.client.files import STDIN, text
+from swarmd.client.files import STDIN, text, yaml_text
 from swarmd.compose.pin import Pin, read_pin
 from swarmd.deploy.files import load_files
 from swarmd.errors import InvalidArgumentError
@@ -57,6 +57,6 @@ def load_with_files(
         profiles,
         variables=os.environ,
         folder=folder_of(given),
-        read_text=text,
+        read_text=lambda name: yaml_text(name) if name in names else text(name),
         interpolate=interpolate,
     )

@@ -141,7 +141,7 @@ def pem_file(name: str) -> str:
         InvalidArgumentError: it cannot be read, or is something else.
     """
     try:
-        text = Path(name).read_text(encoding="utf-8")
+        text = Path(name).read_text(encoding="utf-8-sig")
     except UnicodeError:
         text = ""  # DER or PKCS #12
     except OSError as error:

@@ -44,7 +44,7 @@ def test_a_backup_is_sealed_for_its_owner(cli: Cli, tmp_path: Path, passphrase: 
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
 def test_a_passphrase_is_the_same_however_an_editor_saved_it(
     cli: Cli, tmp_path: Path, encoding: str
 ) -> None:

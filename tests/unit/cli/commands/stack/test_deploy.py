@@ -210,19 +210,28 @@ def test_files_are_read_as_windows_saves_them(cli: Cli, tmp_path: Path, encoding
     variables = tmp_path / "web.env"
     text = "services:\r\n  web:\r\n    image: ${IMAGE}\r\n    env_file: web.env\r\n"
     file.write_bytes((mark + text).encode(encoding))
-    variables.write_bytes(f"{mark}GREETING=grüße\r\n".encode(encoding))
-    (tmp_path / ".env").write_bytes(f"{mark}IMAGE=busybox\r\n".encode(encoding))
+    variables.write_bytes("GREETING=grüße\r\n".encode("utf-8-sig"))
+    (tmp_path / ".env").write_bytes("IMAGE=busybox\r\n".encode("utf-8-sig"))
     ran = cli("stack", "config", "-c", str(file))
     assert "image: busybox\n" in ran.out
     assert "GREETING: grüße\n" in ran.out
     assert not ran.err
 
 
-@pytest.mark.parametrize("encoding", ["utf-16-le", "utf-16-be"])
-def test_utf16_is_known_without_its_mark(cli: Cli, tmp_path: Path, encoding: str) -> None:
-    file = tmp_path / "compose.yml"
-    file.write_bytes("services: {web: {image: busybox, hostname: zürich}}\n".encode(encoding))
-    assert "hostname: zürich\n" in cli("stack", "config", "-c", str(file)).out
+@pytest.mark.parametrize(
+    ("name", "encoding"),
+    [("compose.yml", "utf-16-le"), ("web.env", "utf-16"), ("web.env", "utf-16-le")],
+)
+def test_a_file_that_cannot_be_decoded_is_named(
+    cli: Cli, tmp_path: Path, name: str, encoding: str
+) -> None:
+    texts = {"compose.yml": "services: {web: {image: a, env_file: web.env}}\n", "web.env": "A=1\n"}
+    for key, text in texts.items():
+        (tmp_path / key).write_text(text, encoding if key == name else "utf-8")
+    ran = cli("stack", "config", "-c", str(tmp_path / "compose.yml"))
+    assert ran.code == 1
+    assert str(tmp_path / name) in ran.err
+    assert "save the file as UTF-8" in ran.err
 
 
 def test_a_text_in_a_code_page_is_refused_with_its_line_and_what_to_do(
