@@ -293,9 +293,7 @@ class Node:
         await self.kernel.ip(
             ["link set lo up", "link add eth0 up type bridge", "addr add 172.16.0.1/16 dev eth0"]
         )
-        self.planes.on_session(
-            "leader", cast("Any", SimpleNamespace(session_id="1", resumes_planes=False))
-        )
+        self.planes.on_session("leader", cast("Any", SimpleNamespace(session_id="1")))
         self._containers = tuple(map(cluster.container, cluster.here, pids))
         await self.run()
         await self.send(*cluster.parts(), is_complete=True, node_id=HERE)

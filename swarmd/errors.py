@@ -37,8 +37,7 @@ from typing import Self
 
 from swarmd.lib.advice import Advice, NextStep
 
-#: The end of the message with which managers refuse a removed node. Nodes before 0.4 recognise the
-#: refusal by these words.
+#: The end of the message with which managers refuse a removed node.
 WAS_REMOVED = "was removed from the swarm"
 
 

@@ -39,12 +39,12 @@ _UNSET = {ENCRYPT_DATA: "unless both are private", STICKY: "if the slot has data
 
 def settings_page() -> str:
     """The page of settings, with its one table written from `SETTINGS`."""
-    rows = ["| label | of | flag | means | default | level |", "|---|---|---|---|---|---|"]
+    rows = ["| label | of | flag | means | default |", "|---|---|---|---|---|"]
     for one in SETTINGS.values():
         flag = f"`{one.flag}`" if one.has_flag else ""
         default = one.default or _UNSET.get(one.label, "no" if one.type.flag == "switch" else "")
         text = _escaped(one.help).replace("|", r"\|")
-        cells = (f"`{one.label}`", one.of, flag, text, default, str(one.level or ""))
+        cells = (f"`{one.label}`", one.of, flag, text, default)
         rows.append(f"| {' | '.join(cells)} |")
     return re.sub(r"(?m)(^\|.*\n)+", lambda _: "\n".join(rows) + "\n", SETTINGS_PAGE.read_text())
 

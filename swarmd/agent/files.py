@@ -24,10 +24,10 @@ from swarmd.errors import (
 from swarmd.model.assignment import PayloadData
 from swarmd.model.containers.container_options import options_of
 from swarmd.model.containers.private_secrets import read_private_targets
+from swarmd.model.containers.template_calls import has_secret_variables
 from swarmd.model.ids import TaskID
 from swarmd.model.spec import ContainerSpec, ServiceSpec
 from swarmd.model.task import Task
-from swarmd.model.validation.needed_level import has_secret_variables
 from swarmd.ports import Engine, EngineInfo, MemoryFile, MemoryFiles
 from swarmd.wire.container import ContainerHost, template_fields
 from swarmd.wire.payload_files import PayloadFile, contents, payload_files

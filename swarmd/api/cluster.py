@@ -13,7 +13,6 @@ from urllib.parse import unquote
 import msgspec
 
 from swarmd.api.message import Request, Response
-from swarmd.api.writes.levels import check_level
 from swarmd.defaults import DEPLOYMENT_HEADER, MESSAGE_CHARS
 from swarmd.errors import BadRequestError
 from swarmd.kept_logs.gather import Gathering
@@ -22,7 +21,6 @@ from swarmd.lib.golang import nanoseconds
 from swarmd.model.assignment import LogBatch, LogOptions
 from swarmd.model.deployment.project import Source
 from swarmd.model.deployment.stack import AtomicState
-from swarmd.model.features import DEPLOYMENTS_LEVEL, ROLLOUT_LEVEL
 from swarmd.model.ids import NodeID, RequestID, Version
 from swarmd.model.networking.dataplane import PlaneNetwork
 from swarmd.model.task import Task
@@ -204,10 +202,6 @@ class Call:
         assert not self.index, "a request is one write"
 
         def with_revisions(view: View, now: Timestamp) -> Sequence[Change]:
-            if self.author.message or self.author.atomic:
-                check_level(view, DEPLOYMENTS_LEVEL, "atomic deployments and messages")
-            if self.author.is_guarded:
-                check_level(view, ROLLOUT_LEVEL, "guarded deployments")
             changes = self.permitted(view, decide(view, now), now)
             return apply_policies(
                 view, changes, now, self.author, self.request.caller, self.remarks

@@ -22,8 +22,6 @@ from swarmd.api.access.credentials import Credentials
 from swarmd.api.access.ownership import scoped
 from swarmd.api.cluster import Answered, Call, CallHandler, Cluster
 from swarmd.api.message import Handler, Request, Response
-from swarmd.api.read import read_json
-from swarmd.api.writes.levels import check_level, check_port_addresses
 from swarmd.defaults import DEPLOYMENT_HEADER
 from swarmd.engine.version import ApiVersion
 from swarmd.errors import (
@@ -37,18 +35,12 @@ from swarmd.errors import (
     WireError,
 )
 from swarmd.lib.timeouts import Timeouts
-from swarmd.model.features import RIGHTS_LEVEL, ROUTES_LEVEL, SWAP_LEVEL
 from swarmd.model.ids import RequestID, Version, id_from, id_of
-from swarmd.model.labels import TRAFFIC_LABELS
-from swarmd.model.settings import API_LABELS, PUBLISH_ON
 from swarmd.model.user import Caller
 from swarmd.ports import Seconds
 from swarmd.raft.interface import Witness
-from swarmd.store.entry import level_of
 from swarmd.store.sequencer import Write, nothing
-from swarmd.wire.codec import parse
 from swarmd.wire.packed import pack, unpack
-from swarmd.wire.service import refuse_swap
 
 #: The timeout of a request (swarmkit's swarmRequestTimeout).
 REQUEST_S: Seconds = 20.0
@@ -106,13 +98,12 @@ class ForwardedRequest(msgspec.Struct, frozen=True, kw_only=True, array_like=Tru
     body: bytes
     principal: str
     origin: str
-    #: Whether the forwarding manager accepts the body's first chunk inside `ForwardedResponse`.
+    #: Always set: a leader of 0.6 otherwise puts no first chunk into `ForwardedResponse`.
     takes_body: bool = False
     #: The forwarding manager's Raft id and term.  They count as its confirmation that the receiver
     #: still leads, for this request only.
     witness: Witness | None = None
-    #: Sent only from `model.features.RIGHTS_LEVEL` on.  An older leader would ignore the field, and
-    #: treat the caller as the socket's owner.
+    #: None for the socket's owner.
     caller: Caller | None = None
 
     def __repr__(self) -> str:
@@ -143,7 +134,7 @@ class ForwardedResponse(msgspec.Struct, frozen=True, kw_only=True, array_like=Tr
     index: Version
     #: Whether the body has no known length, and is to be passed on as it comes.
     is_stream: bool
-    #: The first chunk of the body, if the request set `takes_body`.
+    #: The first chunk of the body.
     body: bytes = b""
 
 
@@ -255,24 +246,9 @@ class Forwarder:
                     raise unknown_outcome or error from None
             await asyncio.sleep(RETRY_S)
 
-    def _refuse_newer_features(self, name: str, request: Request) -> None:
-        """Refuse what an older leader would accept and ignore."""
-        if PUBLISH_ON.encode() in request.body:
-            check_port_addresses(self._cluster.view())
-        if API_LABELS in request.body:
-            check_level(
-                self._cluster.view(), RIGHTS_LEVEL, "the labels swarmd.api and swarmd.api-*"
-            )
-        if any(mark in request.body for mark in TRAFFIC_LABELS):
-            check_level(self._cluster.view(), ROUTES_LEVEL, "routes, probes and canaries")
-        may_have_swap = name.startswith("service_") and b"swap" in request.body.lower()
-        if may_have_swap and level_of(self._cluster.view().cluster) < SWAP_LEVEL:
-            refuse_swap(read_json(request, parse, None))
-
     async def _ask(self, name: str, request: Request, request_id: RequestID) -> Answered:
         if self._leadership.is_leader():
             return await self._answer_locally(name, request, request_id)
-        self._refuse_newer_features(name, request)
         try:
             answered = await self._forward_to_leader(name, request, request_id)
         except NotFoundError as error:
@@ -384,17 +360,16 @@ class Forwarder:
         whole_body = b""
         if isinstance(response.body, bytes):
             whole_body = response.body
-        first_chunk_bytes = PIECE_BYTES if forwarded.takes_body else 0
         yield pack(
             ForwardedResponse(
                 status=response.status,
                 headers=response.headers,
                 index=answered.index,
                 is_stream=not isinstance(response.body, bytes),
-                body=whole_body[:first_chunk_bytes],
+                body=whole_body[:PIECE_BYTES],
             )
         )
-        for offset in range(first_chunk_bytes, len(whole_body), PIECE_BYTES):
+        for offset in range(PIECE_BYTES, len(whole_body), PIECE_BYTES):
             yield whole_body[offset : offset + PIECE_BYTES]
         if not isinstance(response.body, bytes):
             async with contextlib.aclosing(response.body) as pieces:

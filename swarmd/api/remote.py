@@ -24,7 +24,6 @@ from swarmd.engine.version import NEWEST_API
 from swarmd.errors import NotManagerError, SwarmError
 from swarmd.lib.api_tokens import SERVER_NAME
 from swarmd.model.cluster import Cluster
-from swarmd.model.features import RIGHTS_LEVEL
 from swarmd.model.spec import SECOND
 from swarmd.model.user import Caller
 from swarmd.net.connection_limits import Quota, QuotaEntry
@@ -153,9 +152,7 @@ class RemoteApi:
         problem = ""
         try:
             view = self._manager.view()
-            cluster = view.cluster
-            is_ready = cluster is not None and cluster.feature_level >= RIGHTS_LEVEL
-            await self._serve(view, cluster if is_ready else None)
+            await self._serve(view, view.cluster)
         except NotManagerError:
             self._close()
         except (SwarmError, OSError) as error:

@@ -12,13 +12,12 @@ from swarmd.autoscale.scaler import Scaler, current_scaling, rescaled, woken
 from swarmd.dispatcher.scheduler.quota import room_for
 from swarmd.errors import UnavailableError
 from swarmd.lib.bell import Bell
-from swarmd.model.features import SCALING_LEVEL
 from swarmd.model.ids import RequestID, ServiceID
 from swarmd.model.scheduling.autoscale import Policy, policy_of
 from swarmd.model.service import Scaling, Service
 from swarmd.ports import Prometheus, Seconds, Timestamp
 from swarmd.store.apply import Touched
-from swarmd.store.entry import Change, Kind, level_of
+from swarmd.store.entry import Change, Kind
 from swarmd.store.sequencer import Write
 from swarmd.store.store import Store
 from swarmd.store.view import View
@@ -112,7 +111,7 @@ class Autoscaler:
 
     async def _write(self, changes: Callable[[View], Sequence[Change]]) -> None:
         def decide(view: View, _now: Timestamp) -> Sequence[Change]:
-            return changes(view) if level_of(view.cluster) >= SCALING_LEVEL else ()
+            return changes(view)
 
         await self._store.write(Write(request_id=RequestID(""), principal=PRINCIPAL, decide=decide))
 

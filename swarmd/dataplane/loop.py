@@ -451,7 +451,7 @@ class DataPlanes:
         """Use the agent's current session with `leader` for the data plane too."""
         self._waker.leader = leader
         session = (leader, message.session_id)
-        if self._stream.on_session(session, resumes=message.resumes_planes):
+        if self._stream.on_session(session):
             self.standalone.on_session(session)
             self.proxy.on_session(leader)
 

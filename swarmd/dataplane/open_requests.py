@@ -2,9 +2,8 @@
 
 Before a task stops, its node *withdraws* it: the node tells its peers to send the task no new
 connections.  When a peer confirms a withdrawal, it lists the tasks to which its proxy has open
-requests.  Only the peers that listed a task are asked again.  An older node lists no tasks, and
-neither does a node that confirms through the leader because it is behind NAT (see
-`withdrawal_delivery`).
+requests.  Only the peers that listed a task are asked again.  A node that confirms through the
+leader, because it is behind NAT, lists no tasks (see `withdrawal_delivery`).
 """
 
 import asyncio

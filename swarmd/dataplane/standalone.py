@@ -26,10 +26,7 @@ from swarmd.dataplane.overlay.standalone import (
     with_own_servers,
 )
 from swarmd.errors import (
-    ErrorCode,
     InvalidArgumentError,
-    NotPermittedError,
-    PreconditionError,
     SwarmError,
     UnavailableError,
 )
@@ -41,7 +38,6 @@ from swarmd.model.networking.dataplane import DataPlane, LocalTask, PlaneNetwork
 from swarmd.model.networking.devices import engine_name
 from swarmd.model.networking.segments import engine_names, split, without_segment
 from swarmd.model.networking.standalone import (
-    TOO_OLD,
     Attached,
     AttachRequest,
     Misplaced,
@@ -345,14 +341,9 @@ class StandaloneLoop:
         async with self._report_lock:
             self._reported = None
             leader, _ = self._session
-            try:
-                answer = await self._ports.links.call(
-                    leader, methods.ATTACH, pack(request), timeout_s=CALL_S, is_write=True
-                )
-            except NotPermittedError as error:
-                if error.code is ErrorCode.UNKNOWN_CALL:
-                    raise PreconditionError(TOO_OLD) from error
-                raise
+            answer = await self._ports.links.call(
+                leader, methods.ATTACH, pack(request), timeout_s=CALL_S, is_write=True
+            )
             attached = unpack(answer, Attached)
             if attached.node_local is not None:
                 network = NodeLocal(id=attached.network_id, spec=attached.node_local)

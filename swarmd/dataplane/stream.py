@@ -66,8 +66,6 @@ class PlaneStream:
         #: The leader's address and the session's id.
         self._session: tuple[str, str] | None = None
         self._new_session = asyncio.Event()
-        #: Whether the session's leader accepts a `PlaneRequest`.
-        self._can_resume = False
         self._mirror = PlaneMirror()
         #: The parts of each shard, by the shard's checksum.  It is None if the shards have not been
         #: computed since the mirror changed.
@@ -77,12 +75,11 @@ class PlaneStream:
         #: The growing pause between two requests for the whole plane.
         self._reload_backoff = Backoff(uniform, first_s=ANEW_S, most_s=ANEW_MOST_S)
 
-    def on_session(self, session: tuple[str, str], *, resumes: bool = False) -> bool:
+    def on_session(self, session: tuple[str, str]) -> bool:
         """Switch to the agent's current session, and return whether it is a new one."""
         if session == self._session:
             return False
         self._session = session
-        self._can_resume = resumes
         self._new_session.set()
         return True
 
@@ -118,7 +115,7 @@ class PlaneStream:
 
     async def _build_request(self, session_id: str) -> tuple[str, bytes]:
         """Return the method and payload that subscribe.  Reset the mirror unless it is resumed."""
-        if self._can_resume and not _has_wrong_digest(self._mirror):
+        if not _has_wrong_digest(self._mirror):
             if self._shards is None:
                 self._shards = await _compute_shards(self._mirror)
             if 0 < len(self._shards) <= MOST_SHARDS:

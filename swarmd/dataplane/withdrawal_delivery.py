@@ -132,11 +132,9 @@ class Delivery(msgspec.Struct, frozen=True, kw_only=True):
         """
         address = self.address_of(node)
         if self.is_behind_nat(node):
-            # If the leader is down or too old, try the direct path: the router may forward the
-            # port.
+            # If the leader is down, try the direct path: the router may forward the port.
             with contextlib.suppress(SwarmError, ConnectionError):
-                # A node confirms by returning an equal notice.  An older node would drop the fields
-                # that it does not know, so only the task ids are sent.
+                # A node confirms by returning an equal notice, for which the task ids are enough.
                 notice = Notice(node_id=node.id, withdrawn=Withdrawn(task_ids=withdrawn.task_ids))
                 await self._call_leader(methods.POST_MAILBOX, pack(notice), POST_S)
                 return b""

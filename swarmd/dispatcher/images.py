@@ -12,7 +12,6 @@ import msgspec
 from swarmd.dispatcher.control.logins import login_for
 from swarmd.dispatcher.control.reap import list_needed_versions
 from swarmd.model.deployment.stack import CONVERGED
-from swarmd.model.features import BUILT_IMAGES_LEVEL, DISK_LEVEL
 from swarmd.model.ids import NodeID
 from swarmd.model.names import NAMESPACE_LABEL, built_parts, is_mutable, registry_of, short_image
 from swarmd.model.node import Node, NodeState
@@ -29,7 +28,7 @@ from swarmd.model.spec import SECOND
 from swarmd.model.storage.mirror import Mirror
 from swarmd.model.storage.operation import Action, Operation
 from swarmd.model.task import Task, TaskState
-from swarmd.store.entry import Change, PutService, level_of
+from swarmd.store.entry import Change, PutService
 from swarmd.store.stacks import list_revised_specs
 from swarmd.store.view import View
 
@@ -85,7 +84,7 @@ def needs_pre_pull(view: View, service: Service) -> bool:
     It does if a label asks for that, or if the image is new and a node's disk is filling up.
     """
     spec = view.spec(service)
-    if PRE_PULL in spec.labels or level_of(view.cluster) < DISK_LEVEL:
+    if PRE_PULL in spec.labels:
         return pre_pull_timeout(spec.labels) > 0
     version = service.previous_spec_version
     previous = view.stored_spec(service.id, version) if version else None
@@ -179,8 +178,7 @@ def keepers(view: View) -> list[Node]:
     Witnesses, the managers that only vote, come last: they get no copy, but may hold an upload.
     """
     ready = (node for node in view.nodes().values() if node.status.state is NodeState.READY)
-    capable = (node for node in ready if node.feature_level >= BUILT_IMAGES_LEVEL)
-    return sorted(capable, key=lambda node: (node.is_witness, node.member is None, node.id))
+    return sorted(ready, key=lambda node: (node.is_witness, node.member is None, node.id))
 
 
 def needed_builds(view: View) -> list[str]:

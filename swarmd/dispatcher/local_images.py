@@ -11,14 +11,13 @@ from msgspec.structs import replace
 
 from swarmd.dispatcher.scheduler.constraints import matches
 from swarmd.engine.archive import pinned_digest
-from swarmd.model.features import HELD_IMAGES_LEVEL
 from swarmd.model.ids import NodeID, ServiceID, Version
 from swarmd.model.names import STACK_IMAGE_LABEL, built_parts, is_mutable, short_image
 from swarmd.model.node import Node, NodeState, Role
 from swarmd.model.service import Service, StoredSpec
 from swarmd.model.settings import SHARE_IMAGE, is_one_off, shares_image
 from swarmd.model.spec import ServiceSpec
-from swarmd.store.entry import Change, PutSpec, level_of
+from swarmd.store.entry import Change, PutSpec
 from swarmd.store.saves import find_data
 from swarmd.store.stacks import content_at
 from swarmd.store.view import View
@@ -38,8 +37,6 @@ def _is_id(image: str) -> bool:
 
 def list_local_specs(view: View) -> list[StoredSpec]:
     """Return the versions from which a task could start next, if no registry has their image."""
-    if level_of(view.cluster) < HELD_IMAGES_LEVEL:
-        return []
     return [
         stored
         for service in view.services().values()
@@ -53,8 +50,6 @@ def list_saved_specs(view: View) -> list[StoredSpec]:
     Such a rollback returns to a *save*: a snapshot or backup of a stack's data from before a
     release.
     """
-    if level_of(view.cluster) < HELD_IMAGES_LEVEL:
-        return []
     specs = {}
     for stack in view.stacks():
         stack_saves = find_data(view, stack)
@@ -180,8 +175,6 @@ def locate_images(view: View, service: Service) -> Iterator[tuple[StoredSpec, li
 
     The list is None until the leader has looked for the image.
     """
-    if level_of(view.cluster) < HELD_IMAGES_LEVEL:
-        return
     for stored in _list_local_versions(view, service):
         node_lists = (other.image_nodes for other in _list_same_image(view, stored))
         recorded_node_ids = next((nodes for nodes in node_lists if nodes is not None), None)

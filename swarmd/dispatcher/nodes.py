@@ -17,7 +17,6 @@ from swarmd.errors import InvalidArgumentError
 from swarmd.lib.golang import int64_or_zero
 from swarmd.lib.printable import one_line
 from swarmd.model.assignment import SessionRequest
-from swarmd.model.features import NOTED_LEAVES_LEVEL, SPARED_LEVEL
 from swarmd.model.ids import NodeID
 from swarmd.model.names import LEFT_MESSAGE
 from swarmd.model.networking.devices import WIREGUARD_KEY
@@ -33,7 +32,7 @@ from swarmd.model.node import (
 )
 from swarmd.model.spec import SECOND
 from swarmd.ports import Timestamp
-from swarmd.store.entry import Change, PutNode, level_of
+from swarmd.store.entry import Change, PutNode
 from swarmd.store.marks import ENGINELESS, with_tunnel_key
 from swarmd.store.old_rules import forgotten_changes
 from swarmd.store.view import View
@@ -246,7 +245,7 @@ def down(
         state=NodeState.DOWN,
         message=message,
         since=now,
-        is_host_up=is_host_up and level_of(view.cluster) >= SPARED_LEVEL,
+        is_host_up=is_host_up,
     )
     return _update_node(node, status=status)
 
@@ -276,7 +275,7 @@ def left(view: View, node_id: NodeID, now: Timestamp) -> Sequence[Change]:
         state=NodeState.DOWN,
         message=LEFT_MESSAGE,
         since=now,
-        has_left=level_of(view.cluster) >= NOTED_LEAVES_LEVEL,
+        has_left=True,
         is_host_up=False,
     )
     spec = msgspec.structs.replace(node.spec, role=Role.WORKER)

@@ -33,7 +33,7 @@ class NodeReports:
         self._last_offsets: dict[NodeID, int] = {}
 
     def record(self, node_id: NodeID, health: NodeHealth | None, now: Timestamp) -> None:
-        """Replace a node's report.  `health` is None if its swarmd is too old to send one."""
+        """Replace a node's report.  It is forgotten if `health` is None."""
         if health is None:
             self.forget(node_id)
             return

@@ -28,16 +28,9 @@ from swarmd.errors import (
     PreconditionError,
     UnsupportedError,
 )
-from swarmd.model.features import (
-    ENCRYPTION_LEVEL,
-    SEGMENTS_LEVEL,
-    SHARED_ADDRESSES_LEVEL,
-    STANDALONE_CONTAINERS_LEVEL,
-)
 from swarmd.model.ids import ID_LENGTH, NetworkID, NodeID, TaskID, id_from
 from swarmd.model.network import Network
 from swarmd.model.networking.standalone import (
-    TOO_OLD,
     AttachRequest,
     Misplaced,
     StandaloneContainer,
@@ -45,7 +38,7 @@ from swarmd.model.networking.standalone import (
 )
 from swarmd.model.task import Attachment
 from swarmd.ports import Timestamp
-from swarmd.store.entry import Change, Delete, Kind, PutContainer, PutNetwork, level_of
+from swarmd.store.entry import Change, Delete, Kind, PutContainer, PutNetwork
 from swarmd.store.find import find_network
 from swarmd.store.view import View
 
@@ -61,15 +54,12 @@ def attached(
 
     Raises SwarmError, in Docker's words where there are any.
     """
-    if level_of(view.cluster) < STANDALONE_CONTAINERS_LEVEL:
-        raise PreconditionError(TOO_OLD)
     draft = Draft(view, now)
     # A network that was just created has no subnet yet.
     draft.add(allocate_networks(draft.after))
     network = find_network(draft.after, request.network)
     check_attachable(network, request)
     _check_encryption(view, node_id, network)
-    _check_segments(view, node_id, network)
     container = record_of(view, node_id, request) or StandaloneContainer(
         id=request.id, node_id=node_id, container_id=request.container_id
     )
@@ -101,10 +91,8 @@ def holder_here(view: View, node_id: NodeID, request: AttachRequest) -> TaskID:
     Compose creates a container's successor, with the same address, before it removes the container.
     The engine allows that, and only refuses to start the successor while the old container runs.
     """
-    node = view.node(node_id)
     network = find_network(view, request.network)
-    is_supported = node is not None and node.feature_level >= SHARED_ADDRESSES_LEVEL
-    if request.container_id or not (request.address and is_supported):
+    if request.container_id or not request.address:
         return TaskID("")
     address = str(_parse_address(network, request.address))
     holder = view.container(view.holders(network.id).get(address, ""))
@@ -147,31 +135,13 @@ def check_attachable(network: Network, request: AttachRequest) -> None:
 
 
 def _check_encryption(view: View, node_id: NodeID, network: Network) -> None:
-    """Raise PreconditionError if the node would send an encrypted network's frames in clear text.
-
-    An older swarmd does that.
-    """
+    """Raise PreconditionError if the node would send an encrypted network's frames in clear text."""
     node = view.node(node_id)
     if node is None or not network.spec.is_encrypted:
         return
     if node.description is None or not node.description.tunnel_key:
-        is_old = node.feature_level < ENCRYPTION_LEVEL
-        reason = "its swarmd is too old: upgrade it" if is_old else NO_ENCRYPTION.text
         raise PreconditionError(
-            f"this node cannot join the encrypted network {network.spec.name}: {reason}"
-        )
-
-
-def _check_segments(view: View, node_id: NodeID, network: Network) -> None:
-    """Raise PreconditionError if the node is too old for a network with several segments.
-
-    An older swarmd would send packets for other segments to its host's default gateway.
-    """
-    node = view.node(node_id)
-    if node and network.more_vnis and node.feature_level < SEGMENTS_LEVEL:
-        raise PreconditionError(
-            f"this node's swarmd is too old for the disjoint subnets of network "
-            f"{network.spec.name}: upgrade it"
+            f"this node cannot join the encrypted network {network.spec.name}: {NO_ENCRYPTION.text}"
         )
 
 
@@ -356,8 +326,7 @@ class _Reconciler:
 
 def followed(view: View, node_id: NodeID, told: StandaloneContainers) -> Iterator[Change]:
     """Yield the changes that make the records of a node's containers match its report."""
-    if level_of(view.cluster) >= STANDALONE_CONTAINERS_LEVEL:
-        yield from _Reconciler(view, node_id, told).changes()
+    return _Reconciler(view, node_id, told).changes()
 
 
 def misplaced(view: View, node_id: NodeID, told: StandaloneContainers) -> Misplaced:

@@ -20,16 +20,7 @@ from swarmd.errors import NotPermittedError
 from swarmd.lib.golang import int64_or_zero
 from swarmd.model.assignment import FoundImage, StatusUpdate
 from swarmd.model.features import (
-    DIGESTS_LEVEL,
-    ENGINE_WARNINGS_LEVEL,
-    GOOD_VERSIONS_LEVEL,
-    HISTORY_LEVEL,
-    INTERRUPTIONS_LEVEL,
     LEVEL_0_7,
-    PROBES_LEVEL,
-    ROLLOUT_LEVEL,
-    RUN_TIMES_LEVEL,
-    SCALING_LEVEL,
 )
 from swarmd.model.ids import NetworkID, NodeID
 from swarmd.model.names import PROTOCOLS
@@ -115,7 +106,7 @@ def first_images(view: View, node_id: NodeID, images: Iterable[FoundImage]) -> I
     The first digest reported applies to all nodes.  An image without a digest is pinned by its id,
     for this node only.
     """
-    if not images or level_of(view.cluster) < DIGESTS_LEVEL:
+    if not images:
         return
     assigned = {(task.service_id, task.spec_version) for task in view.tasks_on(node_id).values()}
     images_by_version = {(image.service_id, image.version): image for image in images}
@@ -127,14 +118,13 @@ def first_images(view: View, node_id: NodeID, images: Iterable[FoundImage]) -> I
         if _DIGEST.fullmatch(image.digest):
             pinned = msgspec.structs.replace(stored, digest=image.digest)
             yield PutSpec(record=msgspec.structs.replace(pinned, shared_image="", image_nodes=None))
-        elif _DIGEST.fullmatch(image.image_id) and _can_pin_local_image(view, stored, node_id):
+        elif _DIGEST.fullmatch(image.image_id) and _can_pin_local_image(stored, node_id):
             ids = {**stored.local_images, node_id: image.image_id}
             yield PutSpec(record=msgspec.structs.replace(stored, local_images=ids))
 
 
-def _can_pin_local_image(view: View, stored: StoredSpec, node_id: NodeID) -> bool:
-    has_room = len(stored.local_images) < MOST_LOCAL_IMAGES and node_id not in stored.local_images
-    return has_room and level_of(view.cluster) >= GOOD_VERSIONS_LEVEL
+def _can_pin_local_image(stored: StoredSpec, node_id: NodeID) -> bool:
+    return len(stored.local_images) < MOST_LOCAL_IMAGES and node_id not in stored.local_images
 
 
 def _with_network_names(view: View, status: TaskStatus) -> TaskStatus:
@@ -167,27 +157,24 @@ def _sanitize_status(status: TaskStatus, level: int) -> TaskStatus:
     """Truncate texts, and drop invalid numbers and the fields that the feature level lacks."""
     container = status.container
     if container is not None:
-        output = container.health_output[:MOST_TEXT_CHARS] if level >= HISTORY_LEVEL else ""
         container = msgspec.structs.replace(
             container,
             container_id=container.container_id[:_MAX_ID_CHARS],
             pid=int64_or_zero(container.pid),
             exit_code=int64_or_zero(container.exit_code),
-            health_output=output,
-            has_volumes=container.has_volumes if level >= SCALING_LEVEL else None,
+            health_output=container.health_output[:MOST_TEXT_CHARS],
         )
     has_failed = status.state is TaskState.FAILED
     is_running = status.state is TaskState.RUNNING
-    warnings = status.warnings[:_MAX_WARNINGS] if level >= ENGINE_WARNINGS_LEVEL else ()
     return msgspec.structs.replace(
         status,
-        warnings=tuple(warning[:_MAX_WARNING_CHARS] for warning in warnings),
+        warnings=tuple(warning[:_MAX_WARNING_CHARS] for warning in status.warnings[:_MAX_WARNINGS]),
         written=select_valid(status.written) if level >= LEVEL_0_7 else (),
         err=status.err[:MOST_TEXT_CHARS],
         message=status.message[:MOST_TEXT_CHARS],
         container=container,
-        ran_for=max(0, int64_or_zero(status.ran_for)) if level >= RUN_TIMES_LEVEL else 0,
-        is_interrupted=status.is_interrupted and has_failed and level >= INTERRUPTIONS_LEVEL,
-        is_unready=status.is_unready and is_running and level >= PROBES_LEVEL,
-        port_state=status.port_state if is_running and level >= ROLLOUT_LEVEL else None,
+        ran_for=max(0, int64_or_zero(status.ran_for)),
+        is_interrupted=status.is_interrupted and has_failed,
+        is_unready=status.is_unready and is_running,
+        port_state=status.port_state if is_running else None,
     )

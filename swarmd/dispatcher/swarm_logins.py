@@ -2,8 +2,7 @@
 
 The swarm stores registry credentials (*logins*), each for a *scope*: a registry or a path in one.
 A service may also have a login of its own.  A pull has only one X-Registry-Auth header, so the
-service's login is put into an extra field of the swarm's login, which engines ignore.  A node with
-an older swarmd does not know that field, and uses only the swarm's login.
+service's login is put into an extra field of the swarm's login, which engines ignore.
 """
 
 import base64

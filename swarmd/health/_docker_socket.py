@@ -17,12 +17,10 @@ from swarmd.model.containers.docker_socket import (
 )
 from swarmd.model.deployment.project import is_compose
 from swarmd.model.faults import FaultKind
-from swarmd.model.features import DOCKER_SOCKET_LEVEL
 from swarmd.model.ids import TaskID
 from swarmd.model.node import Node
 from swarmd.model.service import Service
 from swarmd.stacks.docker_socket import GRANT, describe_unable_nodes, list_limited_deployers
-from swarmd.store.entry import level_of
 from swarmd.store.view import View
 
 _OPT_OUT = f"If the engine is all that it needs, give it the container label {LABEL}={ENGINE}"
@@ -69,8 +67,6 @@ def _describe_engine_socket(view: View, service: Service) -> Problem:
             "tasks"
         )
         return _make_problem(service, cause, build_command(service.name, ENGINE))
-    if level_of(view.cluster) < DOCKER_SOCKET_LEVEL:
-        cause += ". Upgrade all managers first"
     cause += f". The command restarts its tasks, and makes those on a manager root on every node. {_OPT_OUT}"
     return _make_problem(service, cause, build_command(service.name, SWARM))
 

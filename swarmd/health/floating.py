@@ -12,7 +12,6 @@ from swarmd.dispatcher.session_facts import floating_plan
 from swarmd.health.node_faults import REPORTED, Reported
 from swarmd.health.problem import Problem, Topic
 from swarmd.model.faults import FaultKind
-from swarmd.model.features import ONE_CLAIMANT_LEVEL
 from swarmd.model.networking.floating import NO_CANDIDATE
 from swarmd.model.receiver import Severity
 from swarmd.store.view import View
@@ -52,15 +51,12 @@ def find_floating_problems(view: View, reported: Sequence[Reported]) -> Iterator
             grace=REPORTED,
         )
     elif len(holders) > 1:
-        has_one_claimant = plan.is_routed and all(
-            item.node.feature_level >= ONE_CLAIMANT_LEVEL for item in holders
-        )
-        effect = _ONE_CLAIMANT_EFFECT if has_one_claimant else "so connections may break"
+        effect = _ONE_CLAIMANT_EFFECT if plan.is_routed else "so connections may break"
         remedy = _HOSTER_REMEDY if plan.is_routed else _LAN_REMEDY
         yield Problem(
             key="floating-address/several",
             topic=Topic.FLOATING_ADDRESS,
-            severity=Severity.WARNING if has_one_claimant else Severity.CRITICAL,
+            severity=Severity.WARNING if plan.is_routed else Severity.CRITICAL,
             title=f"{len(holders)} nodes hold the floating address {plan.address}",
             cause=f"{' and '.join(item.node.hostname for item in holders)} do not hear each other, "
             f"{effect}. {remedy}",

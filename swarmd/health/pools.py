@@ -18,7 +18,7 @@ from swarmd.volumes.lookups import describe_full_pool, name_of
 
 
 def advise_on_filling_pool(view: View, node: Node, shortage: str) -> tuple[Advice, str]:
-    """Return the advice and the problem's command.  An older node reports no `Shortage`."""
+    """Return the advice and the problem's command."""
     reference = refer_to_node(view, node)
     grow = ("swarmd", "volume", "pool", "grow", reference)
     on_host = f"    # on {quote_word(name_of(node))}"

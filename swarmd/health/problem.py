@@ -153,7 +153,7 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
     writers: Mapping[NodeID, Sequence[Writer]] = {}
     #: the nodes that were asked for their writers, and have not answered
     unchecked: AbstractSet[NodeID] = frozenset()
-    #: The report from each node's last heartbeat. Older nodes send none.
+    #: The report from each node's last heartbeat.
     reports: Mapping[NodeID, NodeReport] = {}
     outages: Mapping[RouteKey, Outage] = {}
     #: The tasks that are ejected from their routes because of errors, by service id and task id.

@@ -6,7 +6,6 @@ from swarmd.health.node_faults import is_working
 from swarmd.health.problem import CERTAIN, SLOW, Facts, Finding, Problem, Topic, Undecided, called
 from swarmd.lib.advice import chain_steps, join_commands
 from swarmd.model.faults import Fault, FaultKind
-from swarmd.model.features import WRITERS_LEVEL
 from swarmd.model.ids import NodeID
 from swarmd.model.node import Node, NodeState
 from swarmd.model.receiver import Severity
@@ -35,7 +34,7 @@ def list_checkable_nodes(view: View, node_ids: Iterable[NodeID]) -> list[Node]:
     return [
         node
         for node in filter(None, map(view.node, sorted(node_ids)))
-        if node.status.state is NodeState.READY and node.feature_level >= WRITERS_LEVEL
+        if node.status.state is NodeState.READY
     ]
 
 

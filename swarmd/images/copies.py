@@ -22,7 +22,6 @@ from swarmd.errors import (
     UnavailableError,
     WireError,
 )
-from swarmd.images._compression import decompress
 from swarmd.images.arrivals import Arrivals
 from swarmd.model.names import built_parts
 from swarmd.ports import Engine, Peer, Seconds
@@ -57,7 +56,7 @@ class Wanted(msgspec.Struct, frozen=True, kw_only=True):
     #: The chain ids of the layers that the node has; see `engine.built.chains`. This is a tuple,
     #: because each process would send a set in another order.
     chains: tuple[str, ...]
-    #: Whether the node can read gzip and zstd, which swarmd before 0.5 cannot.
+    #: Always set: a node of 0.6 otherwise decompresses what it sends.
     can_decompress: bool = False
 
 
@@ -153,10 +152,7 @@ class Copies:
         if cached_chunks := self.arrivals.chunks(
             request.image, count_known(image.layers, known_chains)
         ):
-            stored = _iterate(cached_chunks)
-            async with contextlib.aclosing(
-                stored if request.can_decompress else decompress(stored)
-            ) as chunks:
+            async with contextlib.aclosing(_iterate(cached_chunks)) as chunks:
                 async for chunk in chunks:
                     yield chunk
             return

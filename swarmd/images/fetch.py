@@ -27,7 +27,6 @@ from swarmd.errors import (
     NotPermittedError,
     PreconditionError,
     SwarmError,
-    UnsupportedError,
 )
 from swarmd.images.built import BuiltImages
 from swarmd.images.copies import Copies, Offer
@@ -38,7 +37,6 @@ from swarmd.images.prune import Pruner
 from swarmd.images.room import ArchiveTooLargeError, NoRoomError, PullGuard
 from swarmd.images.sources import Search, Source
 from swarmd.model.deployment.rollout import PullPolicy
-from swarmd.model.features import HELD_IMAGES_LEVEL, ROLLOUT_LEVEL
 from swarmd.model.login import Login
 from swarmd.model.names import BUILT, is_mutable, is_refused_login
 from swarmd.model.node import Node
@@ -318,8 +316,6 @@ class Images:
                 answer = await self._managers.call(
                     manager.address, methods.RESTORE_IMAGE, request, timeout_s=None
                 )
-            except UnsupportedError:
-                continue  # an older manager
             except SwarmError as error:
                 what = f"{manager.address} did not restore it from the backups"
                 problems.append(_describe_failure(what, error))
@@ -416,10 +412,6 @@ class Images:
         identity = self._identity()
         if node.id == identity.node_id:
             return await self.held.hold_for_leader(pulls)
-        # An older node can only say which images it has.
-        if node.feature_level < HELD_IMAGES_LEVEL:
-            questions = (msgspec.structs.replace(pull, policy=PullPolicy.NEVER) for pull in pulls)
-            return [bool((await self._ask_to_ensure(node, pull)).image_id) for pull in questions]
         link = await self._peers.to_node(node, identity.advertise_address)
         return unpack(await link.call(methods.HOLD_IMAGES, pack(pulls), timeout_s=None), list[bool])
 
@@ -451,8 +443,6 @@ class Images:
         identity = self._identity()
         if node.id == identity.node_id:
             return await self._ensure(pull)
-        if node.feature_level < ROLLOUT_LEVEL:
-            raise PreconditionError("its swarmd is too old, and needs an upgrade")
         link = await self._peers.to_node(node, identity.advertise_address)
         return unpack(await link.call(methods.ENSURE_IMAGE, pack(pull), timeout_s=None), NodeImage)
 

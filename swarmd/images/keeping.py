@@ -279,10 +279,7 @@ class Keeping:
         return ""
 
     async def answer_list(self, _peer: Peer, payload: bytes) -> bytes:
-        """Answer with this node's built images: all, or only the one that the payload names.
-
-        A node before 0.4 always answers with all of them.
-        """
+        """Answer with this node's built images: all, or only the one that the payload names."""
         return pack(await self._list_here(payload.decode(errors="replace")))
 
     async def _list_here(self, only_image: str) -> Sequence[str]:

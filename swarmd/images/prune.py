@@ -326,11 +326,9 @@ class Pruner:
         return needs.list_disposable(candidates, percent)
 
     async def _fetch_needs(self, candidates: Mapping[str, _Candidate]) -> ImageNeeds:
-        """Ask the leader which of these images are needed. A leader before 0.5 does not rank them."""
+        """Ask the leader which of these images are needed."""
         names = {short_name(candidate.reference) for candidate in candidates.values()}
         answer = await self._ask(pack(sorted({RANKED, *names})))
-        if isinstance(unpack(answer, object), list):
-            return ImageNeeds(spared=unpack(answer, list[str]))
         return unpack(answer, ImageNeeds)
 
     async def _mark_disposable(self, expiring: Container[str], lasting: Container[str]) -> None:

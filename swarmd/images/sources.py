@@ -43,8 +43,7 @@ from swarmd.wire.packed import pack, unpack
 
 #: The most nodes that are asked for an image at the same time.
 _MAX_CONCURRENT_OFFERS = 16
-#: A node adds this name to its request to get a ranked answer. No image has this name, so a leader
-#: before 0.5 ignores it.
+#: A node adds this name to its request to get a ranked answer. No image has this name.
 RANKED = "?ranked"
 
 #: Makes a node pull an image, and returns why it still lacks it, or "". Raises SwarmError if the

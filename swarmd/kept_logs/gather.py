@@ -14,7 +14,6 @@ from swarmd.kept_logs.keeper import Keeper
 from swarmd.kept_logs.merge import Source, rounds
 from swarmd.kept_logs.query import Batch, Origin, Query
 from swarmd.kept_logs.search import MOST_SEARCHES, Searcher
-from swarmd.model.features import KEPT_LOGS_LEVEL
 from swarmd.model.ids import NodeID
 from swarmd.model.node import Node, NodeState
 from swarmd.peers import methods
@@ -187,8 +186,6 @@ class Gathering:
         try:
             if node.status.state is NodeState.DOWN:
                 why = "is down"
-            elif node.feature_level < KEPT_LOGS_LEVEL:
-                why = "runs an older swarmd"
             else:
                 async with connect_limit, asyncio.timeout(FIRST_S):
                     await anext(stream, None)

@@ -154,7 +154,7 @@ def _encode_step(step: NextStep) -> dict[str, Any]:
 
 
 def decode_advice(fields: object) -> Advice | None:
-    """Read what `encode_advice` has made.  None if an older daemon sent none, or it is malformed."""
+    """Read what `encode_advice` has made.  None if there is none, or it is malformed."""
     match fields:
         case {"Reason": str(cause), "Steps": list(listed)}:
             steps = _decode_steps(listed)

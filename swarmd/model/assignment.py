@@ -86,8 +86,7 @@ class SessionMessage(Record, frozen=True, kw_only=True):
     watches_writes: bool = False
     #: None unless the node may hold the floating address
     floating: FloatingPlan | None = None
-    #: whether the node may ask for only the missing parts of its data plane (`PlaneRequest`); an
-    #: older leader always sends all parts
+    #: always set: a node of 0.6 otherwise never asks for only the missing parts of its data plane
     resumes_planes: bool = False
     #: the periodic copies of volumes (*mirrors*) that the node sends or receives, without the
     #: fields that change with each copy

@@ -1,8 +1,7 @@
 """The cluster's one record, named "default", with its settings, root of trust and keys.
 
 *Cluster time* is the managers' common clock, which can be corrected.  *Logical time* follows it,
-but never goes back (`time_reset`).  "From `features.X_LEVEL` on" means that a field is stored only
-once all managers understand it.
+but never goes back (`time_reset`).
 """
 
 from collections.abc import Mapping
@@ -67,7 +66,6 @@ class CAConfig(Record, frozen=True, kw_only=True):
     """CA settings, such as certificate lifetime; `force_rotate` counts requests for a new root."""
 
     node_cert_expiry: int = 2160 * HOUR
-    #: from `model.features.ROTATION_LEVEL` on
     external_cas: tuple[ExternalCA, ...] = ()
     force_rotate: int = 0
 
@@ -202,33 +200,31 @@ class Cluster(Record, frozen=True, kw_only=True):
     #: the logical time of the last recovery or restore, or 0.  Each of these events begins an
     #: *epoch*, which this time identifies.  If two epochs conflict, the later one wins
     begun_at: Timestamp = 0
-    #: from `model.features.LOCK_LEVEL` on
     lock: Lock = Lock()
-    #: from `model.features.ROTATION_LEVEL` on; None unless the root is being rotated
+    #: None unless the root is being rotated
     rotation: RootRotation | None = None
-    #: sorted by name; from `model.features.USERS_LEVEL` on
+    #: sorted by name
     users: tuple[User, ...] = ()
-    #: by pattern or stack, which need not exist; from `model.features.QUOTAS_LEVEL` on
+    #: by pattern or stack, which need not exist
     quotas: Mapping[str, Quota] = {}
-    #: sorted by name; from `model.features.RIGHTS_LEVEL` on
+    #: sorted by name
     tokens: tuple[Token, ...] = ()
-    #: from `model.features.ROUTES_LEVEL` on; None before the first route
+    #: None before the first route
     route_ca: RouteCA | None = None
-    #: set in swarms that were founded from `model.features.LOG_ROTATION_LEVEL` on
+    #: set in swarms that were founded by version 0.3 or later
     rotates_logs: bool = False
-    #: oldest first; from `model.features.CLOCKS_LEVEL` on
+    #: oldest first
     time_resets: tuple[TimeReset, ...] = ()
-    #: the earlier values of `begun_at`, oldest first; from `model.features.ANCESTRY_LEVEL` on
+    #: the earlier values of `begun_at`, oldest first
     former_epochs: tuple[Timestamp, ...] = ()
-    #: when an older node last made a backup, which does not name its writer; recorded only if there
-    #: are `former_epochs`
+    #: when a node before version 0.6 last made a backup, which does not name its writer; set only if
+    #: there are `former_epochs`
     unmarked_at: Timestamp = 0
     #: whether a take-over founded the cluster and is still adding the objects of Docker's swarm; no
     #: task has run yet
     is_arriving: bool = False
     #: node id → the digest of the request that used the node's invitation, while `is_arriving`
     used_invitations: Mapping[NodeID, str] = {}
-    #: from `model.features.REPOSITORY_PROBES_LEVEL` on
     repository_failures: RepositoryFailures | None = None
     #: the pairs of nodes that have all switched to their tunnels; from `model.features.LEVEL_0_7` on
     enforced_encryption: Encryption = Encryption.NONE

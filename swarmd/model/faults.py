@@ -76,7 +76,7 @@ class Fault(Record, frozen=True, kw_only=True):
 
 
 class NodeHealth(Record, frozen=True, kw_only=True):
-    """A node's report of its health.  An older node sends none, and an older leader ignores it."""
+    """A node's report of its health."""
 
     #: the host's wall clock
     wall: Timestamp

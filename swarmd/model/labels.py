@@ -1,4 +1,4 @@
-"""Docker's labels on a task's container, labels that older managers ignore, and label filters."""
+"""Docker's labels on a task's container, and label filters."""
 
 from collections.abc import Iterable, Mapping
 

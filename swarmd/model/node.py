@@ -2,8 +2,7 @@
 
 A *slot* is one replica of a service, and its *home* is the node that has its data.  A slot's
 *lease* is how long it may run there without contact to the leader.  A node's *pool* is its btrfs
-file system for mirrored volumes.  "From `X_LEVEL` on" means that a field is stored only once all
-managers understand it (`features`).
+file system for mirrored volumes.
 """
 
 import base64
@@ -149,34 +148,31 @@ class NodeDescription(Record, frozen=True, kw_only=True):
     tunnel_key: str = ""
     #: the node's WireGuard port
     tunnel_port: int = 0
-    #: the TCP port that the node advertises to others; 0 if its swarmd is too old to report it
+    #: the TCP port that the node advertises to others
     port: int = 0
     #: the values of its daemon's `--allow`; see `grants`
     grants: tuple[str, ...] = ()
     #: the host's addresses except the advertised one, such as a second card's or floating ones
     other_addresses: tuple[str, ...] = ()
-    #: only displayed, so it needs no feature level; empty if the node, or a manager that stored the
-    #: description, is too old to know this field
+    #: only displayed; empty in a description that an early version has stored
     swarmd_version: str = ""
     #: the homes that the host remembers; the leader stores only what the node's record lacks
     homes: HomeChanges = NO_CHANGES
-    #: the ids of the leases that the node enforces in the kernel; from `FAILOVER_LEVEL` on
+    #: the ids of the leases that the node enforces in the kernel
     fence_ids: tuple[str, ...] = ()
-    #: from `MIRROR_LEVEL` on
     pool: PoolState = PoolState.NONE
     #: the nanoseconds that the node needed to find that its pool accepts no writes, or 0 if it
-    #: works; from `RENEWALS_LEVEL` on
+    #: works
     pool_failure: int = 0
     #: the names of the volumes in the pool, in groups that one snapshot covers; from `LEVEL_0_7` on.
     #: A node that has not listed them since its start sends None, and its record keeps the last list
     pooled_volumes: tuple[tuple[str, ...], ...] | None = None
-    #: whether the disk is so full that a new image may not fit, which makes updates pull first;
-    #: from `DISK_LEVEL` on
+    #: whether the disk is so full that a new image may not fit, which makes updates pull first
     is_disk_filling: bool = False
     #: whether systemd holds swarmd's socket, so that a task's mount of the socket outlasts a
-    #: restart of swarmd; from `DOCKER_SOCKET_LEVEL` on
+    #: restart of swarmd
     holds_socket: bool = False
-    #: whether swarmd answers on Docker's socket for the whole host; from `DOCKER_SOCKET_LEVEL` on
+    #: whether swarmd answers on Docker's socket for the whole host
     is_front: bool = False
     #: the engine's volumes that have a driver or options, as for NFS; a node before
     #: `LEVEL_0_7` reports none
@@ -198,10 +194,9 @@ class NodeStatus(Record, frozen=True, kw_only=True):
     engine_reachable: bool = True
     #: the node announced that it left the swarm for good
     has_left: bool = False
-    #: whether the host has kept answering since the node went DOWN; from `SPARED_LEVEL` on
+    #: whether the host has kept answering since the node went DOWN
     is_host_up: bool = False
-    #: when the node's leases were renewed, which counts if it is after `since`; from
-    #: `RENEWALS_LEVEL` on
+    #: when the node's leases were renewed, which counts if it is after `since`
     renewed_at: Timestamp = 0
 
     @property
@@ -245,17 +240,14 @@ class Node(Record, frozen=True, kw_only=True, weakref=True):
     certificate_serial: str = ""
     #: when the last of its certificates expires
     certificate_expires_at: Timestamp = 0
-    #: the pending tasks for which the node holds room during a preemption; from `PLACEMENT_LEVEL`
-    #: on
+    #: the pending tasks for which the node holds room during a preemption
     nominees: tuple[TaskID, ...] = ()
-    #: when the node's homes changed, including former ones; from `HOME_CHANGES_LEVEL` on
+    #: when the node's homes changed, including former ones
     home_changes: HomeChanges = NO_CHANGES
-    #: the cluster time until which the node may renew an expired certificate once; from
-    #: `READMISSION_LEVEL` on
+    #: the cluster time until which the node may renew an expired certificate once
     readmitted_until: Timestamp = 0
     #: `home_label` → the label's text, for each slot whose home is this node.  A user who changes
-    #: that text chooses this node as the home again.  This field and `old_copies` need no feature
-    #: level: if an older manager drops them, they are rebuilt from the node's labels
+    #: that text chooses this node as the home again
     homes: Labels = NO_LABELS
     #: volume name → the label's text, for each volume whose copy on this node is marked as old
     old_copies: Labels = NO_LABELS
@@ -307,10 +299,7 @@ class Node(Record, frozen=True, kw_only=True, weakref=True):
 
     @property
     def is_witness(self) -> bool:
-        """Whether the node is a manager that only votes.
-
-        A witness is drained, which keeps tasks off it even under an older leader.
-        """
+        """Whether the node is a manager that only votes.  It is drained, which keeps tasks off it."""
         is_drained = self.spec.availability is Availability.DRAIN
         return is_drained and self.spec.labels.get(WITNESS) == "yes"
 

@@ -32,7 +32,7 @@ class PayloadSpec(Record, frozen=True, kw_only=True):
     labels: Labels
     templating: Driver | None = None
     #: How the swarm generates the secret's value (`generators`), or "".  Every secret that has a
-    #: generator is kept when its stack is removed.  From `features.GENERATED_SECRETS_LEVEL` on.
+    #: generator is kept when its stack is removed.
     generator: str = ""
 
 

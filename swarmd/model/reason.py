@@ -69,7 +69,6 @@ class Cause(StrEnum):
     HOME_FOUND = "home-found"
     HOME_DOUBTED = "home-doubted"
     HOME_KEPT = "home-kept"
-    #: from `features.STAMPS_LEVEL` on
     DATA_FOLLOWED = "data-followed"
     STAMP_DIFFERS = "stamp-differs"
     NO_NODE = "no-node"
@@ -90,7 +89,6 @@ class Cause(StrEnum):
     RECEIVER = "receiver"
     TIME_RESET = "time-reset"
     EXPIRY = "expiry"
-    #: from `features.READMISSION_LEVEL` on
     READMISSION = "readmission"
 
     @property

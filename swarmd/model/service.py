@@ -2,8 +2,7 @@
 
 A version of a spec is *untried* until its tasks have been seen to work, and is then *proven*, or
 *good*.  A *canary* is a task of a new version that runs beside the old tasks, until a user or the
-leader promotes the version.  "From `features.X_LEVEL` on" means that a field is stored only once
-all managers understand it.
+leader promotes the version.
 """
 
 from collections.abc import Mapping
@@ -68,7 +67,7 @@ class Failure(Record, frozen=True, kw_only=True):
     cause: str
     #: a task whose log may tell more
     task_id: TaskID | None = None
-    #: whether the tasks ran but failed their requests; from `model.features.ANSWER_CHECK_LEVEL` on
+    #: whether the tasks ran but failed their requests
     has_bad_answers: bool = False
 
 
@@ -79,7 +78,7 @@ class Figures(Record, frozen=True, kw_only=True):
     errors: int = 0
     #: a histogram of the answer times
     times: tuple[int, ...] = ()
-    #: answers with a status of 4xx; from `model.features.ANSWER_CHECK_LEVEL` on
+    #: answers with a status of 4xx
     client_errors: int = 0
 
     @property
@@ -145,21 +144,20 @@ class UpdateStatus(Record, frozen=True, kw_only=True):
     slots: int = 0
     #: tasks of this update that failed, in the order in which they were counted
     failed_tasks: tuple[TaskID, ...] = ()
-    #: whether the update waits for a pre-pull; from `model.features.IMAGES_LEVEL` on
+    #: whether the update waits for a pre-pull
     is_pulling: bool = False
-    #: the node on which the pre-pull failed, and why; from the same level on
+    #: the node on which the pre-pull failed, and why
     pull_error: str = ""
     #: whether the update waits for a dependency; it continues once that is ready, even if it is
-    #: paused.  From `model.features.GOOD_VERSIONS_LEVEL` on
+    #: paused
     is_held: bool = False
-    #: why the update is paused, or why it is being rolled back; from the same level on
+    #: why the update is paused, or why it is being rolled back
     failure: Failure | None = None
-    #: what the update waits for, while it watches its tasks but replaces no more; from
-    #: `model.features.CANARY_LEVEL` on
+    #: what the update waits for, while it watches its tasks but replaces no more
     awaits: Awaited | None = None
-    #: when a user last resumed the update; from the same level on
+    #: when a user last resumed the update
     resumed_at: Timestamp = 0
-    #: the trial of the canary that runs, or that is being rolled back; from the same level on
+    #: the trial of the canary that runs, or that is being rolled back
     trial: Trial | None = None
 
     @property
@@ -208,12 +206,11 @@ class JobStatus(Record, frozen=True, kw_only=True):
     #: Docker's word for the number of a run, from 0
     iteration: int = 0
     started_at: Timestamp
-    #: the spec of a run with its own arguments; from `model.features.RUNS_LEVEL` on
+    #: the spec of a run with its own arguments
     spec_version: Version | None = None
-    #: when the schedule changed after this run began; from `model.features.RESCHEDULED_LEVEL` on
+    #: when the schedule changed after this run began
     rescheduled_at: Timestamp = 0
-    #: whether the job lost its schedule before its first run, and waits for `service run`; from
-    #: `model.features.RESCHEDULED_LEVEL` on
+    #: whether the job lost its schedule before its first run, and waits for `service run`
     awaits_run: bool = False
 
 
@@ -225,7 +222,7 @@ class Scaling(Record, frozen=True, kw_only=True):
     why: str = ""
     #: which metric is missing, and what to do
     problem: str = ""
-    #: the quota that keeps the service from growing; from `model.features.QUOTAS_LEVEL` on
+    #: the quota that keeps the service from growing
     bound: str = ""
 
 
@@ -260,8 +257,7 @@ class Following(Record, frozen=True, kw_only=True):
     #: whether `latest` is held back because it is the registry's first answer since a restore.  The
     #: restored records may have forgotten that this digest was rejected
     is_held: bool = False
-    #: digest → a node's architecture → a hash of the manifests for it, or "" if there are none;
-    #: from `model.features.MANIFESTS_LEVEL` on
+    #: digest → a node's architecture → a hash of the manifests for it, or "" if there are none
     manifests: Mapping[str, Mapping[str, str]] = {}
 
     def without_offer(self) -> "Following":
@@ -308,25 +304,21 @@ class Service(Record, frozen=True, kw_only=True, weakref=True):
     client_version: Version | None = None
     #: the previous spec's credentials, which a rollback restores; None if they are the same
     previous_registry_auth: str | None = None
-    #: set for a job, and only for a job; from `model.features.JOBS_LEVEL` on
+    #: set for a job, and only for a job
     job: JobStatus | None = None
     #: the host of the registry that the credentials are for; empty means that of the spec's image
     registry: str = ""
     #: like `registry`, for the previous spec
     previous_registry: str = ""
-    #: set for an autoscaled service; from `model.features.SCALING_LEVEL` on
+    #: set for an autoscaled service
     scaling: Scaling | None = None
-    #: `swarmd rebalance` was run and has not finished; from the same level on
+    #: `swarmd rebalance` was run and has not finished
     is_rebalancing: bool = False
-    #: host → credentials, for the other registries of the previous and the last good version;
-    #: from `model.features.GOOD_VERSIONS_LEVEL` on
+    #: host → credentials, for the other registries of the previous and the last good version
     other_logins: Mapping[str, str] = {}
-    #: from `model.features.ORDERS_LEVEL` on
     order: Order | None = None
-    #: from `model.features.FOLLOW_IMAGE_LEVEL` on
     following: Following | None = None
-    #: see `stacks.manual_settings`; None until a deployment has reported them, from
-    #: `PROJECTS_LEVEL` on
+    #: see `stacks.manual_settings`; None until a deployment has reported them
     file_settings: tuple[str, ...] | None = None
 
     def __repr__(self) -> str:
@@ -372,29 +364,24 @@ class StoredSpec(Record, frozen=True, kw_only=True):
     service_id: ServiceID
     version: Version
     spec: ServiceSpec
-    #: the image's digest when a node first pulled it; from `features.DIGESTS_LEVEL` on
+    #: the image's digest when a node first pulled it
     digest: str = ""
-    #: node → the id of the image that the node ran, if the image has no digest; from
-    #: `features.GOOD_VERSIONS_LEVEL` on
+    #: node → the id of the image that the node ran, if the image has no digest
     local_images: Mapping[NodeID, str] = {}
     #: when this version was last seen to work; 0 if it never was.  None means unknown, as for a
-    #: version that was stored before `features.GOOD_VERSIONS_LEVEL`
+    #: version that was stored before swarmd 0.3
     proven_at: Timestamp | None = None
-    #: whether the version has been promoted from a canary; from `features.CANARY_LEVEL` on
+    #: whether the version has been promoted from a canary
     is_promoted: bool = False
-    #: whether a task's port has answered in time; from `features.ROLLOUT_LEVEL` on
+    #: whether a task's port has answered in time
     has_answered: bool = False
-    #: another image that a one-off task has run on this version's data; from
-    #: `features.ONE_OFF_LEVEL` on
+    #: another image that a one-off task has run on this version's data
     migrated_by: str = ""
-    #: the check of an untried version whose routes have traffic; from `features.ANSWER_CHECK_LEVEL`
-    #: on
+    #: the check of an untried version whose routes have traffic
     answers: AnswerCheck | None = None
-    #: the id by which nodes may copy an image that no registry has, unless `up` has built it; from
-    #: `features.HELD_IMAGES_LEVEL` on
+    #: the id by which nodes may copy an image that no registry has, unless `up` has built it
     shared_image: str = ""
-    #: the nodes on which the leader last found such an image, or None before it has looked; from
-    #: the same level on
+    #: the nodes on which the leader last found such an image, or None before it has looked
     image_nodes: tuple[NodeID, ...] | None = None
 
     @property

@@ -50,8 +50,6 @@ class Setting(NamedTuple):
     help: str
     #: the text that applies if the label is absent
     default: str = ""
-    #: the feature level that managers need before the setting may be turned on; 0 if any will do
-    level: int = 0
     #: the kind of object that carries the label
     of: Literal["service", "container", "node", "swarm"] = "service"
     has_flag: bool = True

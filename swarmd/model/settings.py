@@ -14,7 +14,6 @@ from typing import Any
 
 from swarmd.errors import InvalidArgumentError
 from swarmd.lib.advice import Advice, NextStep
-from swarmd.model import features
 from swarmd.model.containers import container_settings
 from swarmd.model.deployment import project, rollout
 from swarmd.model.labels import ONE_SHOT_LABEL
@@ -73,20 +72,17 @@ CANARY = _define(
     "swarmd.canary",
     number("(100|[1-9]?[0-9])%", "a share of connections from 0% to 100%, such as 10%"),
     'Run a new version beside the old with this share of connections, until promoted ("10%")',
-    level=features.CANARY_LEVEL,
 )
 RESTART_MAX_DELAY = _define(
     "swarmd.restart-max-delay",
     DURATION,
     'Double the restart delay after each crash, up to this limit ("5m")',
-    level=features.ATTEMPTS_LEVEL,
 )
 ONE_SHOT = _define(ONE_SHOT_LABEL, YES_NO, "Expect tasks to exit, and let updates wait for that")
 ONE_OFF = _define(
     "swarmd.one-off",
     YES_NO,
     "The task waits for its client, and never runs twice; `swarmd run` writes it",
-    level=features.ONE_OFF_LEVEL,
     has_flag=False,
 )
 DEPENDS_ON = _define(
@@ -98,7 +94,6 @@ DEPENDS_ON_OPTIONAL = _define(
     "swarmd.depends-on-optional",
     COMMA_LIST,
     'Services that tasks wait for unless they are absent or fail ("cache:healthy")',
-    level=features.OPTIONAL_DEPENDENCIES_LEVEL,
     has_flag=False,
 )
 
@@ -107,21 +102,18 @@ PREFER = _define(
     "swarmd.prefer",
     SEMICOLON_LIST,
     'Weighted node preferences ("50: node.labels.disk==ssd; 10: …")',
-    level=features.PLACEMENT_LEVEL,
 )
 STRATEGY = _define(
     "swarmd.strategy",
     one_of("spread", BINPACK, LEAST_LOAD),
     'Placement strategy ("spread", "binpack", "least-load")',
     default="spread",
-    level=features.PLACEMENT_LEVEL,
 )
 PRIORITY = _define(
     "swarmd.priority",
     number("[0-9]{1,9}", "a whole number from 0 to 999999999"),
     "Scheduling priority: a task that fits on no node preempts tasks of lower priority",
     default="0",
-    level=features.PLACEMENT_LEVEL,
 )
 TOLERATE = _define(
     "swarmd.tolerate", COMMA_LIST, 'Node taints that the service tolerates ("gpu,billing", "*")'
@@ -135,7 +127,6 @@ REBALANCE = _define(
     ),
     "Tasks that may move at once to even out the nodes; 0 turns that off",
     default="0",
-    level=features.SCALING_LEVEL,
 )
 
 # ---- services with data
@@ -143,7 +134,6 @@ STICKY = _define(
     volumes.STICKY,
     YES_NO,
     "Keep each slot on the node where it was first placed; no lets it leave its data",
-    level=features.STATEFUL_LEVEL,
 )
 MOVE_AFTER = _define(
     "swarmd.move-after",
@@ -160,7 +150,6 @@ ORDERED = _define(
     "swarmd.ordered",
     YES_NO,
     "Start slots in ascending order, and scale down in descending order",
-    level=features.STATEFUL_LEVEL,
 )
 
 # ---- backups
@@ -168,7 +157,6 @@ BACKUP = _define(
     "swarmd.backup",
     TEXT,
     'When to back up each sticky slot: cron\'s five fields ("0 3 * * *"), or "@daily"',
-    level=features.OPERATIONS_LEVEL,
 )
 BACKUP_KEEP = _define(
     "swarmd.backup-keep",
@@ -202,7 +190,6 @@ SCHEDULE = _define(
     "swarmd.schedule",
     TEXT,
     'When a job runs: cron\'s five fields ("0 3 * * *"), or "@daily"',
-    level=features.SCHEDULES_LEVEL,
 )
 TIME_ZONE = _define(
     "swarmd.time-zone", TEXT, 'Time zone of the schedule, as "Europe/Berlin"', default="UTC"
@@ -218,7 +205,6 @@ TIME_LIMIT = _define(
     "swarmd.time-limit",
     DURATION,
     'Fail a job that has not completed after this long ("30m")',
-    level=features.ATTEMPTS_LEVEL,
 )
 
 # ---- autoscaling; see `autoscale`
@@ -226,13 +212,11 @@ AUTOSCALE = _define(
     "swarmd.autoscale",
     COMMA_LIST,
     'Scale by targets per task ("cpu=60%,memory=200M,connections=50,requests=100,prometheus=QUERY")',
-    level=features.SCALING_LEVEL,
 )
 TIMETABLE = _define(
     "swarmd.timetable",
     SEMICOLON_LIST,
     'Minimum replicas, by schedule ("0 8 * * *=10; 0 18 * * *=2")',
-    level=features.SCALING_LEVEL,
 )
 MIN = _define(
     "swarmd.min",
@@ -262,7 +246,6 @@ FOLLOW_IMAGE = _define(
     "swarmd.follow-image",
     TEXT,
     'When to check the image\'s tag for a new image: cron\'s five fields, or "@daily" ("": off)',
-    level=features.FOLLOW_IMAGE_LEVEL,
 )
 FOLLOW_IMAGE_ACTION = _define(
     "swarmd.follow-image-action",
@@ -274,13 +257,11 @@ PRE_PULL = _define(
     "swarmd.pre-pull",
     DURATION,
     'Pull the image before an update starts, for at most this long ("5m")',
-    level=features.IMAGES_LEVEL,
 )
 SHARE_IMAGE = _define(
     "swarmd.share-image",
     YES_NO,
     "Copy the image from another node if a pull fails",
-    level=features.IMAGES_LEVEL,
 )
 _FULLNESS = number("(0?[1-9]|[1-9][0-9])%|off", "how full the disk may get, from 1% to 99%, or off")
 #: The threshold of a service without the label, in percent.
@@ -297,7 +278,6 @@ PRUNE_IMAGES = _define(
     "swarmd.prune-images",
     _FULLNESS._replace(parse=_parse_fullness),
     'Remove old images when a disk is fuller than this, by default 85% ("70%", "off")',
-    level=features.IMAGES_LEVEL,
 )
 
 # ---- networks
@@ -305,32 +285,27 @@ PORT_MAP = _define(
     "swarmd.port-map",
     PORT_PAIRS,
     'Map ports of the virtual IP to other ports of the tasks ("80:8080")',
-    level=features.PORT_MAP_LEVEL,
 )
 NAMED_PORTS = _define(
     "swarmd.named-ports",
     PORT_NAMES,
     'Ports of the tasks that get SRV records ("http:80,dns:53/udp")',
-    level=features.NAMED_PORTS_LEVEL,
 )
 PUBLISH_ON = _define(
     "swarmd.publish-on",
     COMMA_LIST,
     "Addresses at which published ports answer; --publish writes it",
-    level=features.PORT_ADDRESSES_LEVEL,
     has_flag=False,
 )
 EARLY_NAMES = _define(
     "swarmd.early-names",
     YES_NO,
     "Give tasks DNS names before they are ready, so that cluster members find each other",
-    level=features.PROBES_LEVEL,
 )
 IPV6_VIP = _define(
     "swarmd.ipv6",
     YES_NO,
     "Add a virtual IPv6 address in dual-stack networks",
-    level=features.IPV6_VIP_LEVEL,
 )
 
 # ---- settings of a container
@@ -446,14 +421,6 @@ def check_settings(labels: Mapping[str, str], of: str = "service") -> None:
                 raise InvalidArgumentError(
                     f"label {label} needs {STICKY}=yes: add it, or omit both"
                 )
-
-
-def turned_on(labels: Mapping[str, str]) -> Iterator[Setting]:
-    """Yield the settings in a service's labels that are neither off nor at their default."""
-    for setting in _present_settings(labels, "service"):
-        current = value(labels, setting.label)
-        if current and current != value({}, setting.label):
-            yield setting
 
 
 def _present_settings(labels: Mapping[str, str], of: str) -> Iterator[Setting]:

@@ -254,9 +254,9 @@ class ResourceRequirements(Record, frozen=True, kw_only=True):
 
     limits: Limits | None = None
     reservations: Reservations | None = None
-    #: the swap in addition to the memory limit, or -1 for no limit; from `features.SWAP_LEVEL` on
+    #: the swap in addition to the memory limit, or -1 for no limit
     swap_bytes: int | None = None
-    #: a percentage, or -1 for the host's setting; from the same level on
+    #: a percentage, or -1 for the host's setting
     memory_swappiness: int | None = None
 
 
@@ -391,11 +391,10 @@ class ServiceSpec(Record, frozen=True, kw_only=True, weakref=True):
     #: deprecated form of `task_template.networks` (API < 1.44); moved there when stored
     networks: tuple[NetworkAttachmentConfig, ...] = ()
     endpoint_spec: EndpointSpec | None = None
-    #: in a stored spec, whether the routes come from Traefik's labels; hidden from clients, and
-    #: from `features.ROUTES_LEVEL` on
+    #: in a stored spec, whether the routes come from Traefik's labels; hidden from clients
     reads_traefik: bool = False
     #: in a stored spec, a value of `containers.docker_socket`, or empty if nobody has decided;
-    #: hidden from clients, and from `features.DOCKER_SOCKET_LEVEL` on
+    #: hidden from clients
     docker_socket: str = ""
 
     @property

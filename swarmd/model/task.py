@@ -4,7 +4,6 @@ A task's observed state and its desired state only rise, and its node never chan
 (swarmkit design/task_model.md).  `docs/reference/words.md` says who may make each transition.
 
 A *slot* is one replica of a service.  When the slot's task ends, a new task takes its place.
-"From `features.X_LEVEL` on" means that a field is stored only once all managers understand it.
 """
 
 import re
@@ -107,11 +106,9 @@ class ContainerStatus(Record, frozen=True, kw_only=True, gc=False):
     container_id: str
     pid: int = 0
     exit_code: int = 0
-    #: the output of the last failed check of a starting or unhealthy container; from
-    #: `features.HISTORY_LEVEL` on
+    #: the output of the last failed check of a starting or unhealthy container
     health_output: str = ""
-    #: whether the running container has volumes, including its image's; None if that is unknown, as
-    #: before `features.SCALING_LEVEL`
+    #: whether the running container has volumes, including its image's; None if that is unknown
     has_volumes: bool | None = None
 
 
@@ -152,18 +149,15 @@ class TaskStatus(Record, frozen=True, kw_only=True, gc=False):
     err: str = ""
     container: ContainerStatus | None = None
     host_ports: tuple[HostPort, ...] = ()
-    #: the nanoseconds that an ended task was RUNNING, as its node measured; 0 if that is unknown,
-    #: as before `features.RUN_TIMES_LEVEL`
+    #: the nanoseconds that an ended task was RUNNING, as its node measured; 0 if that is unknown
     ran_for: int = 0
-    #: whether a FAILED task was stopped by its engine or host, through no fault of its own; from
-    #: `features.INTERRUPTIONS_LEVEL` on
+    #: whether a FAILED task was stopped by its engine or host, through no fault of its own
     is_interrupted: bool = False
-    #: whether a RUNNING task is not ready, in which case `err` says why; from
-    #: `features.PROBES_LEVEL` on
+    #: whether a RUNNING task is not ready, in which case `err` says why
     is_unready: bool = False
-    #: set for a RUNNING task that has waited for its port; from `features.ROLLOUT_LEVEL` on
+    #: set for a RUNNING task that has waited for its port
     port_state: PortState | None = None
-    #: the engine's warnings about the container; from `features.ENGINE_WARNINGS_LEVEL` on
+    #: the engine's warnings about the container
     warnings: tuple[str, ...] = ()
     #: from `features.LEVEL_0_7` on
     written: tuple[WrittenMount, ...] = ()
@@ -219,8 +213,7 @@ class Choice(Record, frozen=True, kw_only=True, gc=False, array_like=True):
     #: the second best node; empty if there was none
     runner_up: NodeID = NodeID("")
     runner_up_rank: tuple[int, int, int] = (0, 0, 0)
-    #: the label or strategy by which the node beat the runner-up, if any; from
-    #: `features.PLACEMENT_LEVEL` on
+    #: the label or strategy by which the node beat the runner-up, if any
     setting: str = ""
 
 
@@ -268,17 +261,17 @@ class Task(Record, frozen=True, kw_only=True, gc=False):
     local_attachments: tuple[Attachment, ...] = ()
     #: None for a task of a global service, and for one that an older version placed
     choice: Choice | None = None
-    #: set with its node; from `features.CONTAINER_OPTIONS_LEVEL` on
+    #: set with its node
     partners: tuple[Partner, ...] = ()
-    #: the service that preempted the slot's previous task; from `features.PLACEMENT_LEVEL` on
+    #: the service that preempted the slot's previous task
     preempted_by: str = ""
     #: when the series of failed attempts right before this task began, or 0 if it follows no
-    #: failure; from `features.ATTEMPTS_LEVEL` on
+    #: failure
     tried_since: Timestamp = 0
-    #: whether the leader stopped the task at its job's time limit; from the same level on
+    #: whether the leader stopped the task at its job's time limit
     is_overdue: bool = False
     #: the *stamps* that the node must find before it starts the task: the marker files that
-    #: identify the current copy of each of its volumes; from `features.STAMPS_LEVEL` on
+    #: identify the current copy of each of its volumes
     copies: tuple[ExpectedCopy, ...] = ()
     #: the anonymous volumes of earlier tasks that it mounts; from `features.LEVEL_0_7` on
     image_volumes: tuple[WrittenMount, ...] = ()

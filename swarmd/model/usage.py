@@ -59,7 +59,7 @@ class Series(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     #: empty if no proxy has counted them
     requests: Points = ()
     #: the requests that have ended.  This series and those below are counts, not means.  They may
-    #: begin later than the means, and nodes before 0.4 lack them
+    #: begin later than the means
     answers: Points = ()
     #: the requests that have failed
     errors: Points = ()

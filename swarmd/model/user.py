@@ -34,7 +34,7 @@ class Rights(Record, frozen=True, kw_only=True):
     """A role, the stacks that it is limited to, and what its specs may ask of the hosts."""
 
     role: UserRole
-    #: names of stacks, and patterns from `model.features.PREVIEWS_LEVEL` on; empty for all stacks
+    #: names of stacks, and patterns; empty for all stacks
     stacks: tuple[str, ...] = ()
     #: the grants, in the form that `api.access.grants` reads
     grants: tuple[str, ...] = ()
@@ -97,7 +97,6 @@ class User(Record, frozen=True, kw_only=True):
     password_hash: str
     #: counts the account's changes, so that even a reverted change ends the user's sessions
     version: int = 0
-    #: from `model.features.RIGHTS_LEVEL` on
     stacks: tuple[str, ...] = ()
     grants: tuple[str, ...] = ()
 
@@ -125,7 +124,7 @@ class Token(Record, frozen=True, kw_only=True):
     expires_at: Timestamp
     #: when the token was last used; 0 if it never was
     used_at: Timestamp = 0
-    #: the branch whose commits it deploys; from `model.features.BRANCHES_LEVEL` on
+    #: the branch whose commits it deploys
     follows: FollowedBranch | None = None
 
     def __repr__(self) -> str:

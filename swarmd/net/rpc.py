@@ -32,8 +32,7 @@ STREAM_WINDOW_BYTES = 1024 * 1024
 MAX_PAYLOAD_BYTES = MAX_FRAME_BYTES - 1024
 #: The limit on an error's text, which may repeat the caller's input.
 MAX_ERROR_CHARS = 4096
-#: The detail that holds an error's advice as JSON.  Older nodes skip it, because its name begins
-#: with an underscore.
+#: The detail that holds an error's advice as JSON.
 _ADVICE_DETAIL = "_advice"
 
 

@@ -45,7 +45,7 @@ class PoolInfo(msgspec.Struct, frozen=True, kw_only=True):
     #: True if the pool is a file system of its own, and not a part of the engine's disk.
     is_separate: bool = True
     space: DiskSpace = DiskSpace()
-    #: the file that holds the pool, if any; a node before `features.POOL_GROWTH_LEVEL` reports none
+    #: the file that holds the pool, if any
     file: PoolFile | None = None
 
 

@@ -125,19 +125,6 @@ class ProxyRoute(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         """The target of the service's current version."""
         return Target(self.port, self.is_h2c, self.is_tls)
 
-    @property
-    def needs_new_proxy(self) -> bool:
-        """Whether a node of version 0.3, which ignores unknown fields, would serve it wrongly."""
-        newer_settings = (
-            self.forward_auth,
-            self.rate,
-            self.response_headers,
-            self.request_headers,
-            self.is_tls,
-            self.redirect_to,
-        )
-        return any(newer_settings) and not self.is_closed
-
     def find_targets(self, versions: Mapping[str, int]) -> Targets:
         """Return how to reach each task.
 
@@ -250,7 +237,7 @@ class Sample(msgspec.Struct, frozen=True, kw_only=True):
     errors: int
     #: the number of answers in each bucket of `ANSWER_TIMES_MS`
     times: tuple[int, ...]
-    #: answers with a status of 4xx; 0 from a node of 0.3
+    #: answers with a status of 4xx
     client_errors: int = 0
 
 

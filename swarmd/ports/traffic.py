@@ -35,8 +35,7 @@ class Tally(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, gc=Fa
     started: Count = 0
     #: a sample of the answers below 500, counted in the buckets of `proxy.ANSWER_TIMES_MS`
     times: Annotated[tuple[Count, ...], msgspec.Meta(max_length=32)] = ()
-    #: For a task, how many of the `client_errors` were 401, estimated from the log.  A node of 0.4
-    #: reports 0.
+    #: For a task, how many of the `client_errors` were 401, estimated from the log.
     unauthorized: Count = 0
 
     def __add__(self, other: "Tally") -> "Tally":

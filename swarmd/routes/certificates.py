@@ -16,7 +16,6 @@ from msgspec.structs import replace
 from swarmd.errors import InvalidArgumentError
 from swarmd.lib.sites import is_host, wildcard_for
 from swarmd.model.cluster import HOUR
-from swarmd.model.features import ROUTES_LEVEL
 from swarmd.model.payload import NONCE, seal
 from swarmd.model.routing import routes
 from swarmd.model.routing.certificate import Certificate
@@ -27,7 +26,6 @@ from swarmd.ports.acme import Account, AcmeError
 from swarmd.routes.dns_settings import DnsSettings, read_dns_settings
 from swarmd.routes.secrets import secret_text
 from swarmd.routes.table import Routes
-from swarmd.store.entry import level_of
 from swarmd.store.view import View
 from swarmd.wire.packed import pack, unpack
 from swarmd.wire.times import rfc3339
@@ -139,7 +137,7 @@ def wish_in(view: View, crypto: Crypto, labels: Mapping[str, str]) -> Wish | Non
 
 def wish_of(view: View, crypto: Crypto) -> tuple[Wish | None, str]:
     """Return the swarm's ACME settings, if any, and the reason if they cannot be used."""
-    if view.cluster is None or level_of(view.cluster) < ROUTES_LEVEL:
+    if view.cluster is None:
         return None, ""
     try:
         return wish_in(view, crypto, view.cluster.spec.labels), ""

@@ -10,13 +10,11 @@ import msgspec
 
 from swarmd.errors import InvalidArgumentError
 from swarmd.lib.env_comments import strip_comment
-from swarmd.model.features import DNS_CHALLENGE_LEVEL
 from swarmd.model.routing import routes
 from swarmd.ports import Crypto
 from swarmd.ports.dns_zones import DnsProvider
 from swarmd.routes._dns_hazards import explain_refusal
 from swarmd.routes.secrets import secret_text
-from swarmd.store.entry import level_of
 from swarmd.store.view import View
 
 #: In place of a provider: the domain's challenges have CNAME records that lead to another domain.
@@ -56,7 +54,7 @@ def read_dns_settings(view: View, crypto: Crypto, labels: Mapping[str, str]) -> 
 
     An invalid label raises InvalidArgumentError.  An invalid secret is reported in `problem`.
     """
-    if level_of(view.cluster) < DNS_CHALLENGE_LEVEL or not labels.get(routes.ACME_DNS):
+    if not labels.get(routes.ACME_DNS):
         return DnsSettings()
     domains: dict[str, str] = routes.option(labels, routes.ACME_DNS)
     secret = routes.option(labels, routes.ACME_DNS_SECRET)

@@ -5,7 +5,6 @@ from collections.abc import Callable, Collection
 import msgspec
 from msgspec.structs import replace
 
-from swarmd.model.features import TRAFFIC_LEVEL
 from swarmd.model.node import Node
 from swarmd.peers import methods
 from swarmd.ports import Timestamp
@@ -108,9 +107,8 @@ def _correct_time(failure: FailedRequest, now_ms: int) -> FailedRequest:
 
 
 def _describe_missing(node: Node) -> str:
-    is_old = node.feature_level < TRAFFIC_LEVEL
-    reason = "upgrade its swarmd" if is_old else "it did not answer. Run `swarmd doctor`"
-    return f"the requests to node {node.hostname or node.id} are missing: {reason}"
+    name = node.hostname or node.id
+    return f"the requests to node {name} are missing: it did not answer. Run `swarmd doctor`"
 
 
 def _build_row(view: View, node: Node, failure: FailedRequest) -> FailureRow:

@@ -18,7 +18,6 @@ from swarmd.dispatcher.scheduler.port_claims import find_claimant, list_claims
 from swarmd.lib.bell import Broadcast
 from swarmd.model import settings
 from swarmd.model.cluster import RouteCA
-from swarmd.model.features import ROUTES_LEVEL
 from swarmd.model.ids import NodeID, RequestID
 from swarmd.model.networking.floating import select_proxies
 from swarmd.model.routing.routes import HTTP_PORT, HTTPS_PORT, MAX_HEADER_SIZE, PROXY_PROTOCOL
@@ -38,7 +37,7 @@ from swarmd.routes.certificates import (
 from swarmd.routes.messages import POLL_S, Published, proxy_nodes
 from swarmd.routes.table import Routes, all_routes, trusted_proxies
 from swarmd.store.apply import Touched
-from swarmd.store.entry import Change, Kind, PutCluster, level_of
+from swarmd.store.entry import Change, Kind, PutCluster
 from swarmd.store.sequencer import Write
 from swarmd.store.store import Store
 from swarmd.store.view import View
@@ -113,7 +112,7 @@ class RouteFeed:
             if digest != published.digest.encode():
                 if published is self._published:
                     return self._packed
-                return pack(published.close_for_old_nodes())
+                return pack(published)
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout_at(ends_at):
                     if not self._is_stale:
@@ -206,7 +205,7 @@ class RouteFeed:
         if table != self._published.table:
             digest = blake2b(pack(table), digest_size=16).hexdigest()
             self._published = Published(digest=digest, table=table)
-            self._packed = pack(self._published.close_for_old_nodes())
+            self._packed = pack(self._published)
             self.served = {route.key: route for route in table.routes}
             self._on_table()
 
@@ -231,12 +230,9 @@ class RouteFeed:
         return SiteCertificate(host=host, pem=self._issued[host])
 
     async def _ensure_ca(self) -> RouteCA | None:
-        """Return the routes' CA, and create it for the first route.
-
-        Returns None while a manager is too old to store it.
-        """
+        """Return the routes' CA, and create it for the first route."""
         cluster = self._store.view().cluster
-        if cluster is None or level_of(cluster) < ROUTES_LEVEL:
+        if cluster is None:
             return None
         if cluster.route_ca is None:
             certificate, key = self._crypto.new_site_root(cluster.id, self._store.now())

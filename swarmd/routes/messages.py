@@ -20,8 +20,7 @@ class Published(msgspec.Struct, frozen=True, kw_only=True):
 
     digest: str = "none"
     table: ProxyTable = ProxyTable()
-    #: The indexes of the routes that use options which older nodes lack.  They are sent as closed,
-    #: so that an older node answers 503.  Newer nodes know this field, and open these routes again.
+    #: The indexes of the routes that a leader of 0.6 sends as closed, and that the node opens again.
     gated: tuple[int, ...] = ()
     #: The proxy's ports that a service publishes and may need on this node, each with the name of
     #: one such service.
@@ -34,25 +33,13 @@ class Published(msgspec.Struct, frozen=True, kw_only=True):
         """The digest without its part for the node's claimed ports, which need no new proxy."""
         return self.digest.partition("-")[0]
 
-    def close_for_old_nodes(self) -> "Published":
-        """Return the form that is sent, in which the routes that need a new proxy are closed.
-
-        A new node calls `reopen`.  The leader thus needs no record of a node's version, which could
-        be out of date.
-        """
-        gated = (index for index, route in enumerate(self.table.routes) if route.needs_new_proxy)
-        return self._set_closed(tuple(gated), is_closed=True)
-
     def reopen(self) -> "Published":
-        """Undo `close_for_old_nodes`."""
-        return self._set_closed(self.gated, is_closed=False)
-
-    def _set_closed(self, gated: tuple[int, ...], *, is_closed: bool) -> "Published":
+        """Return this with the `gated` routes open."""
         routes = list(self.table.routes)
-        for index in gated:
-            routes[index] = msgspec.structs.replace(routes[index], is_closed=is_closed)
+        for index in self.gated:
+            routes[index] = msgspec.structs.replace(routes[index], is_closed=False)
         table = msgspec.structs.replace(self.table, routes=tuple(routes))
-        return msgspec.structs.replace(self, table=table, gated=gated if is_closed else ())
+        return msgspec.structs.replace(self, table=table, gated=())
 
 
 class ProxyReport(msgspec.Struct, frozen=True, kw_only=True):

@@ -9,7 +9,6 @@ from swarmd.dispatcher.control.slots import Cleanliness
 from swarmd.dispatcher.control.versions import canary_share, last_good, list_failed_releases
 from swarmd.dispatcher.scheduler.readiness import is_up
 from swarmd.model.deployment.rollout import ANSWER_CHECK, CheckMode
-from swarmd.model.features import ANSWER_CHECK_LEVEL
 from swarmd.model.routing.routes import COOKIE, TIMEOUT, routes_of
 from swarmd.model.sameness import is_equivalent
 from swarmd.model.service import AnswerCheck, CheckState, Figures, Service, StoredSpec
@@ -28,7 +27,6 @@ from swarmd.routes.release_watch import (
     to_figures,
 )
 from swarmd.routes.windows import Step, Windows, sum_steps
-from swarmd.store.entry import level_of
 from swarmd.store.view import View
 
 #: Failures are excused while another service in the same network is down, but only for this long.
@@ -48,8 +46,7 @@ def is_watched(view: View, service: Service) -> bool:
     if current.answers:
         return True
     return (
-        level_of(view.cluster) >= ANSWER_CHECK_LEVEL
-        and value(current.spec.labels, ANSWER_CHECK) != CheckMode.OFF
+        value(current.spec.labels, ANSWER_CHECK) != CheckMode.OFF
         and not current.spec.runs_to_completion
         and last_good(view, service) is not None
         and canary_share(view, service) is None

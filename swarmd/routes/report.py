@@ -6,7 +6,6 @@ import msgspec
 
 from swarmd.dispatcher.control.versions import canary_shares
 from swarmd.dispatcher.feed.build import is_serving
-from swarmd.model.features import ROUTES_LEVEL
 from swarmd.model.ids import NodeID, ServiceID
 from swarmd.model.node import Node, NodeState
 from swarmd.peers import methods
@@ -61,7 +60,7 @@ async def collect(
     async def ask(node: Node) -> None:
         if node.id == own.node_id and node.id in proxy_ids:
             reports[node.id] = await here()
-        elif node.id in proxy_ids and node.feature_level >= ROUTES_LEVEL:
+        elif node.id in proxy_ids:
             link = await peers.to_node(node, own.advertise_address)
             answer = await link.call(methods.PROXY, b"", timeout_s=None)
             reports[node.id] = unpack(answer, ProxyReport)
@@ -79,9 +78,7 @@ def node_problems(view: View, reports: Mapping[NodeID, ProxyReport]) -> Iterator
         if node.id not in proxy_ids or node.status.state is not NodeState.READY:
             continue
         name = f"node {node.hostname or node.id}"
-        if node.feature_level < ROUTES_LEVEL:
-            yield f"{name}: its swarmd is too old for routes. Upgrade it"
-        elif node.id not in reports:
+        if node.id not in reports:
             yield f"{name} did not report on its proxy: run `swarmd doctor`"
         else:
             yield from (f"{name}: {problem}" for problem in reports[node.id].problems)

@@ -8,7 +8,6 @@ between two readings, and neither a new leader nor a restart of swarmd counts a 
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from typing import TypeVar
 
-from swarmd.model.features import ROUTES_LEVEL, TRAFFIC_LEVEL
 from swarmd.model.ids import NodeID
 from swarmd.model.node import Node
 from swarmd.model.service import Figures
@@ -56,7 +55,7 @@ async def read_samples(
     async def ask(node: Node) -> None:
         if node.id == own().node_id and node.id in proxy_ids:
             samples[node.id] = await here(services)
-        elif node.id in proxy_ids and node.feature_level >= ROUTES_LEVEL:
+        elif node.id in proxy_ids:
             link = await peers.to_node(node, own().advertise_address)
             answer = await link.call(methods.SAMPLES, pack(tuple(services)), timeout_s=None)
             samples[node.id] = unpack(answer, tuple[Sample, ...])
@@ -95,7 +94,7 @@ class ProxyCalls:
         async def ask_node(node: Node) -> None:
             if node.id == self._own().node_id:
                 answers[node.id] = unpack(await self._here[method](None, payload), type_)
-            elif node.feature_level >= TRAFFIC_LEVEL:
+            else:
                 link = await self._peers.to_node(node, self._own().advertise_address)
                 answer = await link.call(method, payload, timeout_s=None)
                 if len(answer) <= _MAX_ANSWER_BYTES[method]:

@@ -18,7 +18,6 @@ from swarmd.dispatcher.feed.targets import find_other_targets
 from swarmd.errors import InvalidArgumentError
 from swarmd.lib.sites import wildcard_for
 from swarmd.model import settings
-from swarmd.model.features import ROUTE_OPTIONS_LEVEL, ROUTES_LEVEL
 from swarmd.model.ids import ServiceID
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.routing import routes
@@ -35,7 +34,6 @@ from swarmd.ports.crypto import SiteFacts
 from swarmd.ports.proxy import ForwardAuth, ProxyRoute, RateLimit
 from swarmd.routes import room, start_budget, traefik
 from swarmd.routes.auth_services import find_auth_route
-from swarmd.routes.messages import proxy_nodes
 from swarmd.routes.secrets import secret_text, users_in
 from swarmd.routes.traefik import Shadow
 from swarmd.store.view import View
@@ -59,7 +57,6 @@ _NO_CALLBACK = (
     "its host belongs to another stack, and no route around this path has this service as its "
     "forward auth: remove this route, or guard that one"
 )
-_OLD_NODES = "nodes with swarmd 0.3 lack one of its options, and answer 503: upgrade them"
 _SLOW_START = (
     "its host is left out, because the proxy would take too long to start and its stack has over "
     "its share: use fewer hosts, routes or canaries"
@@ -146,7 +143,7 @@ def all_routes(view: View, crypto: Crypto) -> Routes:
         entries += _close_paths_on_all_hosts(host_owners, address_owners, shadows)
         entries = [_apply_shadows(entry, shadows) for entry in entries]
     entries = _link_auth_services(view, list(_separate_cookies(entries)))
-    return _fit_to_limits(view, Routes(tuple(_note_old_nodes(view, entries)), certificates))
+    return _fit_to_limits(view, Routes(tuple(entries), certificates))
 
 
 def _find_host_owners(
@@ -177,22 +174,6 @@ def _explain_foreign_host(
             owners = (other for other in specs if _get_stack(other) == owner)
             return "" if is_callback(spec, route, owners) else _NO_CALLBACK
     return _HOST_TAKEN
-
-
-def _note_old_nodes(view: View, entries: Iterable[Entry]) -> Iterator[Entry]:
-    """Add a problem to each route that an old node cannot serve.
-
-    The API refuses a new route option while the swarm has an old node, but such a node may join
-    later.
-    """
-    nodes = view.nodes().values()
-    old_ids = {
-        node.id for node in nodes if ROUTES_LEVEL <= node.feature_level < ROUTE_OPTIONS_LEVEL
-    }
-    has_old_proxy = bool(old_ids and old_ids & proxy_nodes(view))
-    for entry in entries:
-        is_affected = has_old_proxy and entry.route.needs_new_proxy
-        yield replace(entry, problem=entry.problem or _OLD_NODES) if is_affected else entry
 
 
 def _separate_cookies(entries: Iterable[Entry]) -> Iterator[Entry]:

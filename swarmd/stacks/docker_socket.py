@@ -22,13 +22,11 @@ from swarmd.model.containers.docker_socket import (
     read_label,
 )
 from swarmd.model.deployment.project import ONE_OFF_OF_LABEL, is_compose
-from swarmd.model.features import DOCKER_SOCKET_LEVEL
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.node import Node
 from swarmd.model.settings import is_one_off
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.user import Rights, UserRole
-from swarmd.store.entry import level_of
 from swarmd.store.view import View
 
 #: The grant that a limited caller needs to give a task swarmd's socket.
@@ -45,8 +43,6 @@ def with_docker_socket(
 
 
 def _choose(view: View, old: ServiceSpec | None, new: ServiceSpec, rights: Rights) -> str:
-    if level_of(view.cluster) < DOCKER_SOCKET_LEVEL:
-        return ""
     label = read_label(new)
     if old is None or not mounts_docker_socket(old):
         default = _choose_default(view, new) if may_mount_swarmd(rights) else ""
@@ -106,19 +102,12 @@ def describe_unable_nodes(nodes: Iterable[Node]) -> str:
     unable_nodes = [
         node for node in nodes if node.description and not node.description.holds_socket
     ]
-    outdated_nodes = [node for node in unable_nodes if node.feature_level < DOCKER_SOCKET_LEVEL]
-    nodes_without_unit = [
-        node for node in unable_nodes if node.feature_level >= DOCKER_SOCKET_LEVEL
-    ]
-    reasons = []
-    if outdated_nodes:
-        reasons.append(f"swarmd is too old on {_name_nodes(outdated_nodes)}: upgrade it there")
-    if nodes_without_unit:
-        reasons.append(
-            f"systemd does not hold swarmd's socket on {_name_nodes(nodes_without_unit)}, so a task would lose "
-            "it when swarmd restarts: run swarmd there with its unit swarmd.socket"
-        )
-    return "; ".join(reasons)
+    if not unable_nodes:
+        return ""
+    return (
+        f"systemd does not hold swarmd's socket on {_name_nodes(unable_nodes)}, so a task would lose "
+        "it when swarmd restarts: run swarmd there with its unit swarmd.socket"
+    )
 
 
 def _name_nodes(nodes: Iterable[Node]) -> str:
@@ -128,9 +117,7 @@ def _name_nodes(nodes: Iterable[Node]) -> str:
     return ", ".join(names[:_MAX_NAMED_NODES]) + more
 
 
-def list_socket_warnings(
-    view: View, old: ServiceSpec | None, new: ServiceSpec, rights: Rights
-) -> Iterator[str]:
+def list_socket_warnings(view: View, old: ServiceSpec | None, new: ServiceSpec) -> Iterator[str]:
     """Warn a client whose service gets another socket than its spec suggests."""
     if not mounts_docker_socket(new):
         return
@@ -146,12 +133,9 @@ def list_socket_warnings(
                 f"without the grant {GRANT}. To keep the engine's: {build_command(new.name, ENGINE)}"
             )
     elif is_new_mount and not (new.docker_socket or read_label(new) or is_compose(new)):
-        reason = (
-            "a manager is too old" if may_mount_swarmd(rights) else f"you lack the grant {GRANT}"
-        )
         yield (
-            f"{new.name} gets the engine's socket, which does not show the swarm, because {reason}. "
-            f"Once that has changed: {build_command(new.name, SWARM)}"
+            f"{new.name} gets the engine's socket, which does not show the swarm, because you lack "
+            f"the grant {GRANT}. Once that has changed: {build_command(new.name, SWARM)}"
         )
     if old and read_label(old) and not read_label(new) and new.docker_socket == read_label(old):
         default = ENGINE if is_compose(new) else SWARM

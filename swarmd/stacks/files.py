@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from swarmd.model.deployment.files import StackFile
 from swarmd.stacks.content import ROLLBACK, revisions
-from swarmd.stacks.recording import catch_up, limit_files
+from swarmd.stacks.recording import catch_up
 from swarmd.store.entry import Change, PutStackRevision
 from swarmd.store.view import View
 
@@ -35,7 +35,6 @@ def refresh_files(view: View, stack: str, files: Sequence[StackFile]) -> list[Ch
 
     This is needed when a deployment changes nothing, because it then makes no revision of its own.
     """
-    files = limit_files(view, files)
     history = revisions(view, stack)
     if not (history and files and files[0].inputs) or files == find_files(view, stack):
         return []

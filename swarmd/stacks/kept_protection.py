@@ -31,7 +31,6 @@ from swarmd.dispatcher.scheduler.constraints import matches
 from swarmd.errors import PreconditionError
 from swarmd.lib.advice import Advice, NextStep
 from swarmd.model.deployment.project import ADOPTED_LABEL, is_compose, read_adopted_paths
-from swarmd.model.features import STACK_PROTECTION_LEVEL
 from swarmd.model.ids import NodeID
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.node import NodeState
@@ -76,7 +75,6 @@ from swarmd.stacks.predecessors import (
     map_route_predecessors,
 )
 from swarmd.stacks.protection import find_protection, list_last_specs
-from swarmd.store.entry import level_of
 from swarmd.store.find import refer_to_node
 from swarmd.store.homes import homes_of, is_owner
 from swarmd.store.shared_volumes import Outsider, list_outsiders
@@ -205,8 +203,6 @@ def _describe_omitted_settings(spec: ServiceSpec, labels: Sequence[str]) -> str:
 
 def find_protected_stack(view: View, stored: ServiceSpec | None, sent: ServiceSpec) -> str:
     """Return the stack whose protection or volumes the sent spec may have dropped, or ""."""
-    if level_of(view.cluster) < STACK_PROTECTION_LEVEL:
-        return ""
     if sent.mode.kind not in (ModeKind.REPLICATED, ModeKind.GLOBAL) or is_one_off(sent.labels):
         return ""
     if stored:

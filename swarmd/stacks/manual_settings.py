@@ -8,13 +8,11 @@ records which of these settings the deployed files have had.  Only swarmd's clie
 from collections.abc import Mapping
 
 from swarmd.model import settings
-from swarmd.model.features import PROJECTS_LEVEL
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.service import Service
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.storage.protection import strip_protection
 from swarmd.stacks.content import changed_in, revisions
-from swarmd.store.entry import level_of
 from swarmd.store.view import View
 
 
@@ -41,12 +39,9 @@ def _list_file_settings(view: View, service: Service) -> set[str]:
 
 
 def list_manual_settings(view: View, service: Service) -> list[str]:
-    """Return the service's labels that a deployment keeps.
-
-    There are none while a manager is too old to store `Service.file_settings`.
-    """
+    """Return the service's labels that a deployment keeps."""
     labels = list_covered(strip_protection(view.spec(service).labels))
-    if not labels or level_of(view.cluster) < PROJECTS_LEVEL:
+    if not labels:
         return []
     return sorted(labels - _list_file_settings(view, service))
 
@@ -55,7 +50,7 @@ def track_file_settings(
     view: View, service: Service, new: ServiceSpec, file_labels: Mapping[str, str] | None
 ) -> tuple[str, ...] | None:
     """Return `Service.file_settings` after an update. `file_labels` is None if no file was used."""
-    if file_labels is not None and level_of(view.cluster) >= PROJECTS_LEVEL:
+    if file_labels is not None:
         return tuple(sorted(_list_file_settings(view, service) | list_covered(file_labels)))
     if not service.file_settings:
         return service.file_settings

@@ -20,7 +20,6 @@ from swarmd.errors import ConflictError
 from swarmd.lib.printable import one_line
 from swarmd.model.deployment.files import StackFile
 from swarmd.model.deployment.stack import Atomic, AtomicState, StackObject, StackRevision
-from swarmd.model.features import PROJECTS_LEVEL, STACKS_LEVEL
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.payload import payload_ids, with_ids
 from swarmd.model.spec import SECOND, ServiceMode, ServiceSpec
@@ -51,7 +50,6 @@ from swarmd.store.entry import (
     PutSpec,
     PutStackObject,
     PutStackRevision,
-    level_of,
 )
 from swarmd.store.rows import ROW_OF_PUT
 from swarmd.store.saves import NO_DATA, find_data
@@ -103,7 +101,7 @@ def recorded(
 ) -> Sequence[Change]:
     """Return `changes`, together with the revisions of the stacks that they change."""
     touched = touched_stacks(view, changes)
-    if not touched or level_of(view.cluster) < STACKS_LEVEL:
+    if not touched:
         return changes
     view_after = forked(view, changes, now)
     # An undo is a rollback that also restores the stack's data.  It gets a revision even if no
@@ -241,7 +239,7 @@ def _start_revision(
         principals=(author.principal,),
         deployment=author.deployment,
         action=author.action,
-        files=limit_files(view, author.files),
+        files=author.files,
         retired_networks=author.retired_networks,
         message=author.message,
         atomic=atomic,
@@ -253,30 +251,20 @@ def add_remarks(view: View, changes: Sequence[Change], remarks: Remarks) -> Sequ
 
     `changes` must be a result of `recorded`, and so contain those revisions.
     """
-    if level_of(view.cluster) < PROJECTS_LEVEL:
-        return changes
 
     def annotate(change: Change) -> Change:
         if not isinstance(change, PutStackRevision) or not (revision := change.record).principals:
             return change
         if any(existing.number == revision.number for existing in revisions(view, revision.stack)):
             return change
-        warnings = limit_warnings(view, remarks.warnings)
+        warnings = limit_warnings(remarks.warnings)
         return replace(change, record=replace(revision, source=remarks.source, warnings=warnings))
 
     return list(map(annotate, changes))
 
 
-def limit_files(view: View, files: Iterable[StackFile]) -> tuple[StackFile, ...]:
-    """Return a client's files without the fields that an older manager cannot store."""
-    has_inputs = level_of(view.cluster) >= PROJECTS_LEVEL
-    return tuple(file if has_inputs else replace(file, inputs=None) for file in files)
-
-
-def limit_warnings(view: View, warnings: Iterable[str]) -> tuple[str, ...]:
+def limit_warnings(warnings: Iterable[str]) -> tuple[str, ...]:
     """Return a client's warnings without duplicates, and cut to the size that a revision keeps."""
-    if level_of(view.cluster) < PROJECTS_LEVEL:
-        return ()
     texts = list(
         dict.fromkeys(one_line(" ".join(text.split()))[:_MAX_WARNING_CHARS] for text in warnings)
     )

@@ -11,7 +11,6 @@ from msgspec.structs import replace
 from swarmd.errors import ConflictError
 from swarmd.lib.advice import NextStep
 from swarmd.model.deployment.rollout import SAVE_BEFORE_RELEASE
-from swarmd.model.features import SAVES_LEVEL
 from swarmd.model.names import APP_RECORD_LABEL, NAMESPACE_LABEL
 from swarmd.model.sameness import is_same_work
 from swarmd.model.service import Order, Service, StoredSpec
@@ -21,7 +20,7 @@ from swarmd.model.storage.saves import Save, StackData, Undo, UndoState
 from swarmd.model.storage.volumes import PROTECTED
 from swarmd.ports import Timestamp
 from swarmd.stacks.content import AUTOMATIC_ROLLBACK, ROLLBACK, forked, revisions
-from swarmd.store.entry import Change, PutOperation, PutService, level_of
+from swarmd.store.entry import Change, PutOperation, PutService
 from swarmd.store.saves import NO_DATA, find_data, put_data
 from swarmd.store.stacks import content_at
 from swarmd.store.view import View
@@ -30,7 +29,7 @@ from swarmd.store.view import View
 def is_saved(view: View, stack: str) -> bool:
     """Whether the stack's data is to be saved before a release."""
     all_labels = [view.bound_spec(service).labels for service in view.services_in(stack)]
-    if level_of(view.cluster) < SAVES_LEVEL or not any(map(is_sticky, all_labels)):
+    if not any(map(is_sticky, all_labels)):
         return False
     if choices := {service_labels.get(SAVE_BEFORE_RELEASE) for service_labels in all_labels} & {
         "yes",

@@ -7,7 +7,6 @@ fail-over uses these times to tell how many writes a backup or a mirror lacks.  
 
 from msgspec.structs import replace
 
-from swarmd.model.features import RENEWALS_LEVEL
 from swarmd.model.node import Node, NodeState
 from swarmd.model.service import Service
 from swarmd.model.settings import failover_max_loss
@@ -15,7 +14,6 @@ from swarmd.model.spec import SECOND
 from swarmd.model.storage.failover import Failover
 from swarmd.model.storage.operation import Backup
 from swarmd.ports import Timestamp
-from swarmd.store.entry import level_of
 from swarmd.store.losses import find_last_backup, find_mirror_copy
 from swarmd.store.view import View
 
@@ -53,7 +51,7 @@ def note_silence(
     """
     find_copy = find_mirror_copy if record.is_for_mirror else find_last_backup
     copy = find_copy(view, (record.service, record.slot))
-    if copy is None or level_of(view.cluster) < RENEWALS_LEVEL:
+    if copy is None:
         return record
     served_until = copy.at + (failover_max_loss(view.spec(service).labels) or 0)
     cold_start_at = cold_start_at or record.cold_start_at
@@ -65,7 +63,7 @@ def track_pool(view: View, record: Failover, home: Node, now: Timestamp) -> Fail
     mirror = view.mirrors().get(record.id)
     detection_time = home.description and home.description.pool_failure
     is_pooled = mirror and mirror.copy and mirror.source == home.id
-    if not (detection_time and is_pooled) or level_of(view.cluster) < RENEWALS_LEVEL:
+    if not (detection_time and is_pooled):
         return replace(record, pool_failed_at=0)
     failed_at = now - min(max(detection_time, 0), _MAX_POOL_DETECTION_TIME)
     return replace(record, pool_failed_at=record.pool_failed_at or failed_at)

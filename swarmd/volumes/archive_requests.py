@@ -13,7 +13,6 @@ from swarmd.dispatcher.control.draft import Draft
 from swarmd.dispatcher.control.versions import untried
 from swarmd.dispatcher.scheduler.lost_data import explain_loss
 from swarmd.errors import InvalidArgumentError, PreconditionError
-from swarmd.model.features import ARCHIVES_LEVEL
 from swarmd.model.ids import ServiceID, Version, id_from
 from swarmd.model.names import dns_name_problem
 from swarmd.model.node import Node
@@ -144,9 +143,7 @@ def _place_undeployed(view: View, operation: Operation, constraints: Sequence[st
     check_placement(spec)
     service = Service(id=service_id, name=service_id, spec_version=version)
     draft = Draft(view, view.time)
-    draft.add(
-        [PutSpec(record=untried(view, service_id, version, spec)), PutService(record=service)]
-    )
+    draft.add([PutSpec(record=untried(service_id, version, spec)), PutService(record=service)])
     stack_prefix = operation.service.partition("_")[0] + "_"
     for node in draft.after.nodes().values():
         has_stack_data = any(home_service(label).startswith(stack_prefix) for label in node.homes)
@@ -194,8 +191,6 @@ def check_node(view: View, operation: Operation) -> Node | None:
         raise PreconditionError(
             f"{subject} has its home on {name_of(home)}, not on {name}: try again without --node"
         )
-    if node.feature_level < ARCHIVES_LEVEL:
-        raise PreconditionError(f"{name} runs an older swarmd: upgrade it")
     if reason := absence(node):
         raise PreconditionError(f"{name} {reason}: try again when it is back")
     if operation.is_unmounted:

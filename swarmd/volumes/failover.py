@@ -30,7 +30,6 @@ from swarmd.dispatcher.scheduler.stateful import doubt
 from swarmd.errors import PreconditionError
 from swarmd.lib.golang import duration_text
 from swarmd.model.containers.container_options import options_of
-from swarmd.model.features import FAILOVER_LEVEL
 from swarmd.model.ids import id_from
 from swarmd.model.node import Availability, Node, NodeState, PoolState
 from swarmd.model.service import Service
@@ -50,7 +49,7 @@ from swarmd.model.storage.host_folders import list_folder_mounts
 from swarmd.model.storage.operation import Action, Backup, Mode, Operation, Phase, operation_id
 from swarmd.model.task import UNREACHABLE, VACATED, Task, TaskState, TaskStatus
 from swarmd.ports import Timestamp
-from swarmd.store.entry import Change, Delete, Kind, PatchTask, PutFailover, PutOperation, level_of
+from swarmd.store.entry import Change, Delete, Kind, PatchTask, PutFailover, PutOperation
 from swarmd.store.homes import homes_of, is_down_since_restore
 from swarmd.store.losses import find_last_backup, find_mirror_copy
 from swarmd.store.view import Contact, View
@@ -165,8 +164,6 @@ def plan_failovers(
     plan to the slots with these home labels, which is safe because no slot's plan depends on
     another slot's.
     """
-    if level_of(view.cluster) < FAILOVER_LEVEL:
-        return Step()
     changes: list[Change] = []
     wake_at: Wake = None
     records: dict[str, Failover] = {}
@@ -390,8 +387,6 @@ def _forecast_copy(
     unreadable = "" if is_readable(view, service, slot, copy) else UNREADABLE_BACKUP
     if gap := unreadable or _find_gap(view, service, slot, home, copy):
         return Forecast(gap if copy.is_mirror else gap + _advise_backup(view, service, slot, home))
-    if home.feature_level < FAILOVER_LEVEL:
-        return Forecast(f"{name_of(home)} runs an older swarmd: upgrade it")
     has_failed_pool = bool(record and record.pool_failed_at)
     if is_down:
         check = _check_dead_home
@@ -560,7 +555,7 @@ def record_lost_writes(view: View, restore: Operation) -> Iterator[Change]:
     """Yield the change that records the writes which a restore leaves on a dead home."""
     slot = (restore.service, restore.slot)
     source = view.node(restore.source)
-    if source is None or level_of(view.cluster) < FAILOVER_LEVEL:
+    if source is None:
         return
     is_down = source.status.state is NodeState.DOWN
     if source.id == restore.node_id or not (is_down or restore.is_for_lost_home):

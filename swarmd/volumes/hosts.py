@@ -11,7 +11,6 @@ from collections.abc import Mapping, Sequence
 import msgspec
 
 from swarmd.errors import PreconditionError, SwarmError
-from swarmd.model.features import PROTECTION_LEVEL
 from swarmd.model.node import Node
 from swarmd.model.storage.pool_growth import choose_first_size, choose_requested_size
 from swarmd.peers import methods
@@ -41,8 +40,7 @@ class HostRequest(msgspec.Struct, frozen=True, kw_only=True):
     creates_pool: bool = False
     device: str = ""
     size_bytes: int = 0
-    #: Enlarge the pool to `size_bytes`, or else as far as it needs.  Nodes know this from
-    #: `POOL_GROWTH_LEVEL` on.
+    #: Enlarge the pool to `size_bytes`, or else as far as it needs.
     grows_pool: bool = False
 
 
@@ -69,8 +67,6 @@ async def ask_host(
     """
     if node.id == identity.node_id:
         return unpack(await answer_host(ports, Peer(), pack(request)), HostFacts)
-    if node.feature_level < PROTECTION_LEVEL:
-        raise PreconditionError("its swarmd is too old: run `swarmd node upgrade --all`")
     link = await peers.to_node(node, identity.advertise_address)
     answer = await link.call(methods.PREPARE_HOST, pack(request), timeout_s=CALL_TIMEOUT_S)
     return unpack(answer, HostFacts)

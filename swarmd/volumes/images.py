@@ -121,8 +121,6 @@ class StandbyImages:
         `report` takes the problem, or None if it is unknown, and returns the images to keep.
         """
         while True:
-            # A leader before 0.6 refuses this report, and learns of the problem from the
-            # mirror's regular reports instead.
             with contextlib.suppress(SwarmError):
                 self.update(await report(self.problem if self._is_checked else None))
             if not await self._report_wakeup.wait(_CHECK_INTERVAL_S):

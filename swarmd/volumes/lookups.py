@@ -8,7 +8,6 @@ This module imports none of the scheduler's code.
 from collections.abc import Collection
 
 from swarmd.lib.printable import quote_word
-from swarmd.model.features import OPERATIONS_LEVEL
 from swarmd.model.node import Availability, Node, NodeState, PoolState
 from swarmd.model.service import Service
 from swarmd.model.settings import home_label
@@ -44,8 +43,6 @@ def absence(node: Node) -> str:
     """Return why the node cannot work on volumes now, such as "is down", or "" if it can."""
     if node.status.state is not NodeState.READY:
         return f"is {node.status.state}"
-    if node.feature_level < OPERATIONS_LEVEL:
-        return "runs an older swarmd: upgrade it"
     return "" if node.status.engine_reachable else "cannot reach its engine"
 
 

@@ -38,17 +38,17 @@ class Order(Record, frozen=True, kw_only=True):
     stack: str = ""
     #: the volumes that a dump covers, or None if the service does not say
     dumped: tuple[str, ...] | None = None
-    #: for each image that a move or a mirror needs, the pulls to try in turn; from `ROLLOUT_LEVEL` on
+    #: for each image that a move or a mirror needs, the pulls to try in turn
     images: tuple[tuple[Pull, ...], ...] = ()
-    #: whether the leader stores the warnings of a report
+    #: always set: a node of 0.6 otherwise fails where it should report a warning
     keeps_warnings: bool = False
-    #: other repositories that may have the backup to restore; from `FORMER_NAMES_LEVEL` on
+    #: other repositories that may have the backup to restore
     former: tuple[FormerRepository, ...] = ()
     #: the service has inherited backups, and so may have no repository of its own yet
     is_renamed: bool = False
-    #: marks new snapshots, and tells which ones are the swarm's own; from `ANCESTRY_LEVEL` on
+    #: marks new snapshots, and tells which ones are the swarm's own
     ancestry: Ancestry | None = None
-    #: what a dump covers in the volumes that are mounted by subpaths; from `DUMPED_PARTS_LEVEL` on
+    #: what a dump covers in the volumes that are mounted by subpaths
     divided: tuple[DumpedParts, ...] = ()
     #: those host folders of a restore that another slot of the node uses; from `LEVEL_0_7` on
     folders_of_others: tuple[str, ...] = ()
@@ -93,8 +93,6 @@ class Round(Record, frozen=True, kw_only=True):
     problem: str = ""
     is_refused: bool = False
     needs_move: bool = False
-    #: This is sent only for a leader that does not know `ImageReport`.
-    image_problem: str = ""
     #: the rounds have failed for so long that another node should try
     keeps_failing: bool = False
     #: the name of the snapshot that the target has stored

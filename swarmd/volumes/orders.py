@@ -18,23 +18,16 @@ from swarmd.dispatcher.images import list_mirrored_versions, list_moving_version
 from swarmd.dispatcher.swarm_logins import header, login_of
 from swarmd.errors import NotPermittedError, PreconditionError
 from swarmd.lib.printable import one_line
-from swarmd.model.features import (
-    ANCESTRY_LEVEL,
-    DUMP_FILES_LEVEL,
-    FAILOVER_LEVEL,
-    FORMER_NAMES_LEVEL,
-    SAVES_LEVEL,
-)
 from swarmd.model.names import NAMESPACE_LABEL, registry_of
 from swarmd.model.node import Node, Role
 from swarmd.model.service import StoredSpec
 from swarmd.model.settings import BACKUP_COMMAND, BACKUP_KEEP, RESTORE_COMMAND, value
 from swarmd.model.storage.credentials import add_key_advice
-from swarmd.model.storage.operation import Action, Backup, Mode, Operation, Phase
+from swarmd.model.storage.operation import Action, Backup, Operation, Phase
 from swarmd.model.storage.saves import KEPT_DAYS
 from swarmd.peers.pool import address_of
 from swarmd.ports import Crypto, Timestamp
-from swarmd.store.entry import Change, PutCluster, PutOperation, level_of
+from swarmd.store.entry import Change, PutOperation
 from swarmd.store.losses import find_last_backup
 from swarmd.store.saves import find_data
 from swarmd.store.view import View
@@ -44,8 +37,7 @@ from swarmd.volumes.former_names import find_former_names
 from swarmd.volumes.lookups import name_of
 from swarmd.volumes.messages import FormerRepository, Order, Report
 from swarmd.volumes.phases import fail_or_hold, failed, retry_or_fail
-from swarmd.volumes.repository import SNAPSHOT_ID, find_twin_time, location_of, repository_of
-from swarmd.volumes.requests import describe_outdated_node
+from swarmd.volumes.repository import SNAPSHOT_ID, location_of, repository_of
 from swarmd.volumes.slot_folders import list_folders_of_others
 from swarmd.volumes.slots import list_divided_volumes, list_dumped_volumes
 
@@ -53,8 +45,6 @@ _MAX_PROBLEM_CHARS = 600
 _MAX_NAME_CHARS = 255
 _MAX_WARNINGS = 5
 _MAX_BYTES = 1 << 62
-#: A node before 0.5 cannot run a prune that only checks.  This policy leaves it nothing to delete.
-_KEEP_ALL = {"last": (1 << 31) - 1}
 
 
 def _find_pending(view: View, node_id: str, report: Report) -> Operation | None:
@@ -92,22 +82,14 @@ def order_for(view: View, crypto: Crypto, node_id: str, report: Report) -> Order
     last_backup = find_last_backup(view, (operation.service, operation.slot))
     keep = value(labels, BACKUP_KEEP)
     stack = labels.get(NAMESPACE_LABEL, "")
-    if find_data(view, stack).complete and node.feature_level >= SAVES_LEVEL:
+    if find_data(view, stack).complete:
         # Keep the backups from before deployments for as long as a rollback may need them.
         keep = {**keep, "within": KEPT_DAYS + 1}
-    # A twin is another swarm with the same id, which writes to the same repository.
-    # An older manager would not record a recovery, and would then mistake this swarm's earlier
-    # backups for a twin's.
-    has_ancestry = level_of(view.cluster) >= ANCESTRY_LEVEL
-    # An older node would prune a twin's backups too.
-    keeps_all = operation.is_check_only or (
-        node.feature_level < ANCESTRY_LEVEL and find_twin_time(view)
-    )
     return Order(
-        ancestry=find_ancestry(view.cluster) if view.cluster and has_ancestry else None,
+        ancestry=find_ancestry(view.cluster) if view.cluster else None,
         repository=repository_of(view, crypto, operation.service),
         command=value(labels, command_setting) or (),
-        keep=_KEEP_ALL if keeps_all else keep,
+        keep=keep,
         stack=stack,
         dumped=list_dumped_volumes(view, service, operation.slot, node) if service else (),
         divided=(
@@ -115,8 +97,8 @@ def order_for(view: View, crypto: Crypto, node_id: str, report: Report) -> Order
             if service and operation.reads_dump
             else ()
         ),
-        keeps_warnings=level_of(view.cluster) >= DUMP_FILES_LEVEL,
-        former=_list_former_repositories(view, crypto, operation, node),
+        keeps_warnings=True,
+        former=_list_former_repositories(view, crypto, operation),
         folders_of_others=list_folders_of_others(view, operation, node),
         is_renamed=bool(last_backup and last_backup.former_names),
     )
@@ -133,7 +115,7 @@ def make_mirror_order(view: View, crypto: Crypto, node_id: str, mirror_id: str) 
 
 
 def _list_former_repositories(
-    view: View, crypto: Crypto, operation: Operation, node: Node
+    view: View, crypto: Crypto, operation: Operation
 ) -> tuple[FormerRepository, ...]:
     """List former repositories, only if the backup to read may be there.  Raises SwarmError."""
     backup_to_read = (
@@ -144,10 +126,6 @@ def _list_former_repositories(
         return ()
     names = find_former_names(view, operation.service, operation.slot)
     is_inherited = backup_to_read.id in names.values()
-    if is_inherited and node.feature_level < FORMER_NAMES_LEVEL:
-        raise PreconditionError(
-            "an older swarmd cannot read a backup from before a rename: upgrade this node"
-        )
     if backup_to_read.id == last_backup.id and not is_inherited:
         return ()
     return tuple(
@@ -171,18 +149,7 @@ def accepted(view: View, node_id: str, report: Report, now: Timestamp) -> Sequen
     node = view.node(node_id)
     if operation is None or node is None:
         return ()
-    changes = _record_report(view, operation, node, report, now)
-    # An older node writes backups without the swarm's mark.  `unmarked_at` keeps them from being
-    # taken for a twin's: see `ancestry`.
-    is_unmarked = operation.action is Action.BACKUP and node.feature_level < ANCESTRY_LEVEL
-    if (
-        is_unmarked
-        and (report.is_done or report.error)
-        and view.cluster
-        and view.cluster.former_epochs
-    ):
-        return [*changes, PutCluster(record=msgspec.structs.replace(view.cluster, unmarked_at=now))]
-    return changes
+    return _record_report(view, operation, node, report, now)
 
 
 def _record_report(
@@ -205,7 +172,7 @@ def _record_report(
             one_line(name)[:_MAX_NAME_CHARS] for name in report.kept[: len(operation.volumes)]
         ),
     )
-    if report.warnings and level_of(view.cluster) >= DUMP_FILES_LEVEL:
+    if report.warnings:
         texts = (one_line(text)[:_MAX_PROBLEM_CHARS] for text in report.warnings[:_MAX_WARNINGS])
         changed = msgspec.structs.replace(changed, warnings=tuple(texts))
     if report.has_last_round and operation.reads_mirror and is_source_fenced(view, operation):
@@ -232,16 +199,12 @@ def _record_report(
             filled=tuple(
                 name for name in (*names, *operation.folders) if name in reported_backup.filled
             ),
-            empty=empty if level_of(view.cluster) >= FAILOVER_LEVEL else (),
+            empty=empty,
             former_names=operation.backup.former_names if operation.backup else {},
             is_snapshot=operation.uses_snapshots,
             twin_at=0 if operation.service else min(max(reported_backup.twin_at, 0), now),
         )
         changed = msgspec.structs.replace(changed, backup=backup)
-        if operation.mode is Mode.DUMP and (
-            reason := describe_outdated_node(view, operation, node)
-        ):
-            return failed(view, changed, f"the dump is saved, but {reason}", now)
         if report.unsaved:
             return failed(view, changed, one_line(report.unsaved)[:_MAX_PROBLEM_CHARS], now)
     return () if changed == operation else [PutOperation(record=changed)]

@@ -30,7 +30,6 @@ from swarmd.errors import PreconditionError, SwarmError
 from swarmd.lib.golang import duration_text
 from swarmd.lib.tasks import log_bug
 from swarmd.model.cluster import HOUR
-from swarmd.model.features import LOSSES_LEVEL, OPERATION_RETRIES_LEVEL
 from swarmd.model.ids import NodeID, id_from
 from swarmd.model.node import NodeState, Role
 from swarmd.model.reason import Cause, Reason
@@ -48,7 +47,6 @@ from swarmd.store.entry import (
     PutNode,
     PutOperation,
     PutTask,
-    level_of,
 )
 from swarmd.store.losses import end_loss, record_new_home
 from swarmd.store.node_data import switch_homes, unmark_old
@@ -172,9 +170,7 @@ def retry_or_fail(view: View, operation: Operation, why: str, now: Timestamp) ->
     """
     if is_drain_move(view, operation):
         return [PutOperation(record=queue_again(operation, why, operation.failed_nodes, now))]
-    cannot_retry = (
-        operation.retries >= _MAX_RETRIES or level_of(view.cluster) < OPERATION_RETRIES_LEVEL
-    )
+    cannot_retry = operation.retries >= _MAX_RETRIES
     if (operation.is_requested and not operation.is_save) or operation.has_stopped or cannot_retry:
         return fail_or_hold(view, operation, why, now)
     run = id_from("retry", operation.run, now)
@@ -602,7 +598,5 @@ def _rehome(view: View, operation: Operation, now: Timestamp) -> Iterator[Change
     if operation.action is Action.IMPORT:
         volume_names = volume_names[:1]
         yield from record_new_home(view, target, label)
-    elif not operation.sharers and level_of(view.cluster) < LOSSES_LEVEL:
-        volume_names = []  # an older leader would remove their labels only for a shared home
     for node in switch_homes(view, source, target, moved_labels, volume_names, now):
         yield PutNode(record=node, reason=reason)

@@ -17,14 +17,13 @@ from msgspec.structs import replace
 
 from swarmd.dispatcher.control.homes import leases_on
 from swarmd.errors import PreconditionError
-from swarmd.model.features import RENEWALS_LEVEL
 from swarmd.model.node import Node, NodeState
 from swarmd.model.settings import failover_max_loss, home_label
 from swarmd.model.spec import SECOND
 from swarmd.model.storage.homes import LeaseRenewal
 from swarmd.model.storage.operation import Action
 from swarmd.ports import Timestamp
-from swarmd.store.entry import Change, PutNode, level_of
+from swarmd.store.entry import Change, PutNode
 from swarmd.store.view import View
 from swarmd.volumes.failover import find_fence, forecast, list_failover_slots
 
@@ -40,7 +39,7 @@ def grant_renewal(
 
     Raises PreconditionError if the renewal is refused.
     """
-    if node is None or node.status.has_left or level_of(view.cluster) < RENEWALS_LEVEL:
+    if node is None or node.status.has_left:
         raise PreconditionError("this node's leases are renewed only in a session")
     _check_homes(view, node, request.labels)
     extension = _compute_extension(view, node, now) if request.is_stopping else 0

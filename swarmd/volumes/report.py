@@ -14,14 +14,6 @@ import msgspec
 
 from swarmd.agent.folders.local import LocalFolders
 from swarmd.errors import ConflictError, EngineError, ErrorCode, SwarmError, UnavailableError
-from swarmd.model.features import (
-    DISK_LEVEL,
-    FOLDERS_LEVEL,
-    IMAGE_VOLUMES_LEVEL,
-    RELEASE_VOLUME_LEVEL,
-    VOLUME_LISTS_LEVEL,
-    WRITERS_LEVEL,
-)
 from swarmd.model.ids import NodeID
 from swarmd.model.labels import TASK_ID_LABEL
 from swarmd.model.names import NAMESPACE_LABEL
@@ -89,15 +81,12 @@ class VolumeReports:
         }
 
     async def collect_snapshot_slots(self, view: View) -> dict[NodeID, Sequence[str]]:
-        """Return the slots that have snapshots in the pool of each node that answers.
-
-        An older node is listed with no slots.
-        """
+        """Return the slots that have snapshots in the pool of each node that answers."""
         identity = self._identity()
         slots_by_node = dict[NodeID, Sequence[str]]()
 
         async def ask(node: Node) -> None:
-            if not node.pool or node.feature_level < DISK_LEVEL:
+            if not node.pool:
                 slots_by_node[node.id] = ()
             elif node.id == identity.node_id:
                 slots_by_node[node.id] = await self._list_local_slots()
@@ -124,8 +113,6 @@ class VolumeReports:
         identity = self._identity()
         if node.id == identity.node_id:
             return await self._name_local_volume(order)
-        if node.feature_level < IMAGE_VOLUMES_LEVEL:
-            raise UnavailableError(f"the swarmd of {node.hostname} is too old: upgrade it")
         link = await self._peers.to_node(node, identity.advertise_address)
         return unpack(
             await link.call(methods.NAME_VOLUME, pack(order), timeout_s=_NODE_TIMEOUT_S), str
@@ -148,8 +135,6 @@ class VolumeReports:
         identity = self._identity()
         if node.id == identity.node_id:
             return await self._inspect_local_folder(name, query)
-        if node.feature_level < FOLDERS_LEVEL:
-            raise UnavailableError(f"the swarmd of {node.hostname} is too old: upgrade it")
         link = await self._peers.to_node(node, identity.advertise_address)
         payload = pack((name, query))
         answer = await link.call(methods.INSPECT_FOLDER, payload, timeout_s=_FOLDER_TIMEOUT_S)
@@ -163,14 +148,11 @@ class VolumeReports:
         return await LocalFolders(self._engine, self._files).inspect(name, query)
 
     async def release(self, node: Node, name: str) -> None:
-        """Remove the containers of ended tasks that mount a node's volume.
-
-        An older node keeps them.
-        """
+        """Remove the containers of ended tasks that mount a node's volume."""
         identity = self._identity()
         if node.id == identity.node_id:
             await self._release_local_volume(name)
-        elif node.feature_level >= RELEASE_VOLUME_LEVEL:
+        else:
             link = await self._peers.to_node(node, identity.advertise_address)
             await link.call(methods.RELEASE_VOLUME, pack(name), timeout_s=_REMOVE_TIMEOUT_S)
 
@@ -211,8 +193,6 @@ class VolumeReports:
         identity = self._identity()
         if node.id == identity.node_id:
             is_gone = await self._remove_local_volume(name)
-        elif node.feature_level < VOLUME_LISTS_LEVEL:
-            raise UnavailableError("its swarmd is too old: upgrade it")
         else:
             link = await self._peers.to_node(node, identity.advertise_address)
             answer = await link.call(methods.REMOVE_VOLUME, pack(name), timeout_s=_REMOVE_TIMEOUT_S)
@@ -220,7 +200,6 @@ class VolumeReports:
         if not is_gone:
             raise ConflictError(
                 f"a container on {node.hostname} has volume {name}: remove it first"
-                + (", or upgrade swarmd there" if node.feature_level < RELEASE_VOLUME_LEVEL else "")
             ).with_code(ErrorCode.VOLUME_IN_USE)
 
     async def answer(self, _peer: Peer, payload: bytes) -> bytes:
@@ -278,8 +257,6 @@ class VolumeReports:
         identity = self._identity()
         if node.id == identity.node_id:
             return await self._list_local_volumes(with_sizes=with_sizes)
-        if node.feature_level < VOLUME_LISTS_LEVEL:
-            raise UnavailableError("its swarmd is too old: upgrade it")
         link = await self._peers.to_node(node, identity.advertise_address)
         answer = await link.call(methods.VOLUMES, pack(with_sizes), timeout_s=None)
         return unpack(answer, list[Volume])
@@ -297,7 +274,7 @@ class VolumeReports:
     ) -> Mapping[NodeID, Sequence[Writer]]:
         """Ask these nodes for their containers that write to volumes or host paths.
 
-        See `Engine.list_writers`.  Nodes that do not answer, or are too old, are left out.
+        See `Engine.list_writers`.  Nodes that do not answer are left out.
         """
         by_node: dict[NodeID, Sequence[Writer]] = {}
         identity = self._identity()
@@ -307,7 +284,7 @@ class VolumeReports:
                 return
             if node.id == identity.node_id:
                 by_node[node.id] = await self._list_local_writers(with_stopped=with_stopped)
-            elif node.feature_level >= WRITERS_LEVEL:
+            else:
                 link = await self._peers.to_node(node, identity.advertise_address)
                 answer = await link.call(methods.WRITERS, pack(with_stopped), timeout_s=None)
                 by_node[node.id] = unpack(answer, list[Writer])

@@ -22,13 +22,12 @@ from swarmd.errors import SwarmError
 from swarmd.lib.bell import Bell
 from swarmd.lib.printable import one_line
 from swarmd.model.cluster import RepositoryFailures
-from swarmd.model.features import REPOSITORY_PROBES_LEVEL
 from swarmd.model.ids import RequestID
 from swarmd.model.storage.credentials import is_key_refusal
 from swarmd.model.storage.operation import Action
 from swarmd.ports import Seconds
 from swarmd.ports.bundle import Ports
-from swarmd.store.entry import Change, Kind, PutCluster, level_of
+from swarmd.store.entry import Change, Kind, PutCluster
 from swarmd.store.sequencer import Write
 from swarmd.store.store import Store
 from swarmd.store.view import View
@@ -87,8 +86,6 @@ class RepositoryWatch:
 
     async def _run_round(self) -> None:
         view = self._store.view()
-        if level_of(view.cluster) < REPOSITORY_PROBES_LEVEL:
-            return
         used = _list_used_repositories(view)
         answers = await self._probe_and_confirm(view, used) if used else {}
         # Try the decision first, so that no write is queued in the usual case that nothing is new.

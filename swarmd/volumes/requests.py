@@ -12,10 +12,7 @@ from swarmd.dispatcher.scheduler.misplaced_data import advise_on_doubt
 from swarmd.errors import ConflictError, InvalidArgumentError, PreconditionError
 from swarmd.lib.advice import NextStep
 from swarmd.model.features import (
-    DUMP_FILES_LEVEL,
-    DUMPED_PARTS_LEVEL,
     LEVEL_0_7,
-    REPOSITORY_CHECKS_LEVEL,
 )
 from swarmd.model.ids import NO_NODE
 from swarmd.model.names import NAMESPACE_LABEL
@@ -63,8 +60,6 @@ from swarmd.volumes.slots import (
     describe_dump_refusal,
     find_slot,
     is_home_serving,
-    list_divided_volumes,
-    list_dumped_volumes,
     refusal,
     slot_volumes,
     tasks_in,
@@ -104,7 +99,7 @@ def queued(
     )
     if earlier := view.operations().get(operation.id):
         operation = msgspec.structs.replace(operation, earlier_problem=earlier.failure)
-    if action is Action.PRUNE and level_of(view.cluster) >= REPOSITORY_CHECKS_LEVEL:
+    if action is Action.PRUNE:
         operation = _add_check(operation, earlier)
     last_backup = view.operations().get(operation_id(service, slot, Action.BACKUP))
     if action is Action.BACKUP:
@@ -330,8 +325,6 @@ def planned(view: View, operation: Operation) -> Operation:
     volumes = volumes_for(view, operation, service)
     if operation.reads_dump and volumes and (reason := scratch.obstacle(node, view)):
         raise WaitError(reason)
-    if operation.reads_dump and (reason := describe_outdated_node(view, operation, node)):
-        raise PreconditionError(reason)
     folders = folders_for(view, operation, service)
     operation = msgspec.structs.replace(operation, volumes=volumes, folders=folders)
     if operation.starts_services:
@@ -404,29 +397,6 @@ def _has_just_entered_pool(view: View, backup: Operation) -> bool:
         return False
     names = {volume.name for volume in last.volumes}
     return last.uses_snapshots and all(volume.name in names for volume in backup.volumes)
-
-
-def describe_outdated_node(view: View, operation: Operation, node: Node) -> str:
-    """Return why the node is too old to handle the volumes beside a dump, or "" if it is not."""
-    service = view.service_named(operation.service)
-    if service and operation.reads_dump and node.feature_level < DUMPED_PARTS_LEVEL:
-        for parts in list_divided_volumes(view, service, operation.slot, node):
-            if parts.paths:
-                return (
-                    f"{name_of(node)} runs an older swarmd, which cannot load a dump into a part of "
-                    f"volume {parts.volume}: upgrade it"
-                )
-    if service is None or node.feature_level >= DUMP_FILES_LEVEL:
-        return ""
-    volumes = slot_volumes(view, service, operation.slot, node, writable_only=True, skip_binds=True)
-    dumped = list_dumped_volumes(view, service, operation.slot, node)
-    if dumped is None and len(volumes) == 1:
-        return ""  # the usual database keeps its backups and restores during an upgrade
-    names = ", ".join(volume.name for volume in volumes if volume.name not in (dumped or ()))
-    return names and (
-        f"{name_of(node)} runs an older swarmd, which handles only the dump and not the files of "
-        f"volume {names}: upgrade it"
-    )
 
 
 def sharer_names(view: View, service: Service, slot: int) -> tuple[str, ...]:

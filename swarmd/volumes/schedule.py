@@ -12,7 +12,6 @@ from collections.abc import Iterable, Iterator
 from msgspec.structs import replace
 
 from swarmd.model.cluster import HOUR
-from swarmd.model.features import OPERATIONS_LEVEL, REPOSITORY_CHECKS_LEVEL
 from swarmd.model.ids import id_from
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.scheduling.schedule import backup_schedule
@@ -22,7 +21,7 @@ from swarmd.model.storage.credentials import is_key_refusal
 from swarmd.model.storage.loss import Loss
 from swarmd.model.storage.operation import Action, Operation, Phase, operation_id
 from swarmd.ports import Timestamp
-from swarmd.store.entry import Change, Delete, Kind, PutOperation, level_of
+from swarmd.store.entry import Change, Delete, Kind, PutOperation
 from swarmd.store.homes import homes_of
 from swarmd.store.marks import former_home_mark
 from swarmd.store.view import View
@@ -48,8 +47,6 @@ _MINUTE = HOUR // 60
 
 def due(view: View, now: Timestamp) -> list[Change]:
     """Return the changes that queue what is due, and delete the records of services that are gone."""
-    if level_of(view.cluster) < OPERATIONS_LEVEL:
-        return []
     slots = {
         (service.name, slot): service
         for service, slot, _ in bound_slots(view)
@@ -260,8 +257,6 @@ def _needs_check(view: View, service: str, slot: int, now: Timestamp) -> bool:
 
     They are checked daily, starting a day after the last backup.
     """
-    if level_of(view.cluster) < REPOSITORY_CHECKS_LEVEL:
-        return False
     if not has_only_manual_backups(view, service, slot):
         return False
     backup = _find_latest(view, service, slot, Action.BACKUP)

@@ -100,7 +100,7 @@ def create_copy(
 ) -> list[Change]:
     """Return the changes that create a service with the exact image and registry login of another."""
     current = view.current(service)
-    stored = untried(view, service_id, _VERSION, spec)
+    stored = untried(service_id, _VERSION, spec)
     record = Service(
         id=service_id,
         name=spec.name,

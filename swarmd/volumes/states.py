@@ -81,7 +81,7 @@ class NodeVolume(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     foreign_containers: tuple[str, ...] = ()
     #: whether its slot has lost its data, so that even an old copy may be the best that is left
     has_loss: bool = False
-    #: for an anonymous volume: where tasks mount it; a node before 0.4 leaves this empty
+    #: for an anonymous volume: where tasks mount it
     target: str = ""
     #: for an anonymous volume: the ids of the tasks that were the last to run in their slots, by
     #: name

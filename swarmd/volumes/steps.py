@@ -562,7 +562,7 @@ class Step:
         may_run = _ANY_CONTAINER if operation.action is Action.TRIAL else operation.task_prefixes
         paths = await self._local.prepare(operation, max(size, 0), may_run=may_run)
         if files and not is_dump:
-            await self._restore_files(repository, files, paths, order)
+            await self._restore_files(repository, files, paths)
         elif not paths:
             await self._archive.load(repository, backup.id, None)
             if files:
@@ -607,7 +607,7 @@ class Step:
                 await self._files.edit([path], functools.partial(empty_parts, divided[name]))
 
     async def _restore_files(
-        self, repository: Repository, snapshot: Snapshot, paths: Sequence[str], order: Order
+        self, repository: Repository, snapshot: Snapshot, paths: Sequence[str]
     ) -> None:
         """Restore the volumes that the backup has, even if other volumes were added since."""
         operation = self._operation
@@ -621,8 +621,6 @@ class Step:
         unmounted = list(self._describe_unmounted(snapshot))
         if len(missing) == len(paths) and not list_held_folders(operation, snapshot):
             raise PreconditionError("; ".join([f"{lacking}: choose another with --at", *unmounted]))
-        if missing and not order.keeps_warnings:
-            raise PreconditionError(f"{lacking}: to restore the others, upgrade all managers")
         # A volume that the backup lacks normally stays as it is.  In two cases, the switch must
         # replace it with an empty volume.  On a new home, a volume of that name is an old copy.
         # And if a store's volume is restored, the store's record would describe the wrong files.

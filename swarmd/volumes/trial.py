@@ -19,7 +19,6 @@ from swarmd.model.containers import container_options as options
 from swarmd.model.containers.capabilities import capabilities
 from swarmd.model.deployment.project import START_DEADLINE, container_name, short_name
 from swarmd.model.deployment.rollout import PULL_POLICY
-from swarmd.model.features import PROTECTION_LEVEL
 from swarmd.model.ids import NetworkID, ServiceID, id_from
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.network import Network, NetworkSpec
@@ -40,7 +39,7 @@ from swarmd.model.storage.folders import is_store
 from swarmd.model.storage.operation import OPERATION_LABEL, Operation
 from swarmd.model.task import TaskState, ending
 from swarmd.ports import Timestamp
-from swarmd.store.entry import Change, Delete, Kind, PutNetwork, level_of
+from swarmd.store.entry import Change, Delete, Kind, PutNetwork
 from swarmd.store.view import View
 from swarmd.volumes import scratch
 from swarmd.volumes.lookups import name_of, sharers
@@ -113,11 +112,9 @@ def _select_services(view: View, trial: Operation, owner: Service) -> dict[str, 
 
 def check(view: View, trial: Operation) -> None:
     """Raise PreconditionError unless the services of a planned trial can start."""
-    for node in filter(None, map(view.node, (trial.node_id, trial.source))):
-        if min(node.feature_level, level_of(view.cluster)) < PROTECTION_LEVEL:
-            raise PreconditionError("this trial needs swarmd 0.5: run `swarmd node upgrade --all`")
-        if node.id == trial.node_id and node.spec.availability is not Availability.ACTIVE:
-            raise PreconditionError(f"{name_of(node)} takes no tasks: try again when it is active")
+    node = view.node(trial.node_id)
+    if node and node.spec.availability is not Availability.ACTIVE:
+        raise PreconditionError(f"{name_of(node)} takes no tasks: try again when it is active")
     if not trial.volumes:
         raise PreconditionError("nothing says how to load its dump: set --restore-command")
 

@@ -23,6 +23,7 @@ from swarmd.lib.gotemplate.values import Struct
 from swarmd.model.base import Labels, Record
 from swarmd.model.containers.container_options import options_of
 from swarmd.model.containers.docker_socket import SWARM, HeldSocket
+from swarmd.model.containers.template_calls import calls
 from swarmd.model.ids import ClusterID, NodeID, ServiceID, TaskID, Version
 from swarmd.model.labels import (
     NODE_ID_LABEL,
@@ -48,7 +49,6 @@ from swarmd.model.spec import (
 )
 from swarmd.model.storage.written import with_image_volumes
 from swarmd.model.task import Task, task_name
-from swarmd.model.validation.needed_level import calls
 from swarmd.wire.container_body import (
     CreateBody,
     HostConfig,

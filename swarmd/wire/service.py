@@ -60,7 +60,7 @@ _OTHER_RUNTIMES = ("PluginSpec", "NetworkAttachmentSpec")
 _OTHER_RUNTIME_KEYS = frozenset(map(str.lower, _OTHER_RUNTIMES))
 #: The API version that introduced the swap settings.  For them, zero is a real value.
 SWAP_SINCE = (1, 52)
-_SWAP_NEEDS = "needs API 1.52, and swarmd 0.6 on all managers"
+_SWAP_NEEDS = "needs API 1.52"
 _SWAP_ERRORS = {
     "SwapBytes": (
         f"a service's swap limit (--memory-swap, SwapBytes) {_SWAP_NEEDS}: upgrade, or set the "

@@ -24,7 +24,7 @@ from swarmd.lib.gotemplate.literals import from_utf8
 from swarmd.lib.gotemplate.template import Template, parse
 from swarmd.lib.gotemplate.values import Function, Struct
 from swarmd.lib.gotemplate.verbs import printed
-from swarmd.model.validation.needed_level import calls
+from swarmd.model.containers.template_calls import calls
 
 #: The name that Docker gives every template in its error messages.
 _NAME = "expansion"

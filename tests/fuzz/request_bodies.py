@@ -22,10 +22,9 @@ from swarmd.console import actions, server
 from swarmd.console import stacks as uploads
 from swarmd.console.client import HttpError
 from swarmd.console.operations import Cancellation, SlotChange
-from swarmd.model.features import STACKS_LEVEL
 from swarmd.model.ids import RequestID
 from swarmd.store.apply import apply
-from swarmd.store.entry import PutCluster, PutNode
+from swarmd.store.entry import FEATURE_LEVEL, PutCluster, PutNode
 from swarmd.store.tables import Tables
 from tests.fuzz.damage import json
 from tests.fuzz.decoder import Decoder
@@ -35,7 +34,7 @@ from tests.unit.store import records
 
 def _offline() -> Offline:
     tables = Tables()
-    cluster = msgspec.structs.replace(records.cluster(), feature_level=STACKS_LEVEL)
+    cluster = msgspec.structs.replace(records.cluster(), feature_level=FEATURE_LEVEL)
     apply(tables, 1, records.entry(PutCluster(record=cluster), PutNode(record=records.node("n1"))))
     return Offline(tables.view(), X509Crypto(), bytes)
 

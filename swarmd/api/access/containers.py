@@ -30,10 +30,8 @@ from swarmd.errors import (
     EngineError,
     NotFoundError,
     NotPermittedError,
-    PreconditionError,
     SwarmError,
 )
-from swarmd.model.features import FORWARD_LEVEL
 from swarmd.model.ids import NodeID
 from swarmd.model.names import is_image
 from swarmd.model.task import Task, task_name
@@ -155,10 +153,6 @@ class CallerContainers:
             return upstream, path
         if upstream is await self._remote_containers.api_of(None):
             return None, name
-        if (node := view.node(task.node_id)) and node.feature_level < FORWARD_LEVEL:
-            raise PreconditionError(
-                f"the swarmd of {node.hostname} is too old to forward a port: upgrade it"
-            )
         return upstream, f"/swarmd{path}"
 
     def _find_visible_task(self, caller: Caller, reference: str) -> Task:

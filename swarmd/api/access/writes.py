@@ -307,10 +307,9 @@ class _Check:
         if not (service and status and status.state.is_rollback):
             return False
         view = self._before
-        is_manual = not service.was_rolled_back
         rollback_targets = (previous(view, old), last_good(view, old), way_back(view, old))
         return stored.version == service.spec_version and any(
-            restore_version(view, old, target, is_manual=is_manual) == stored
+            restore_version(view, old, target) == stored
             for target in filter(None, rollback_targets)
         )
 

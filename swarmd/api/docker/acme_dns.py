@@ -4,9 +4,7 @@ import asyncio
 from collections.abc import Collection, Mapping
 
 from swarmd.api.cluster import Call
-from swarmd.api.writes.levels import check_level
 from swarmd.errors import InvalidArgumentError
-from swarmd.model.features import DNS_CHALLENGE_LEVEL
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.routing.routes import ACME_DNS, ACME_DNS_RESOLVER, ACME_DNS_SECRET, ACME_EMAIL
 from swarmd.model.settings import value
@@ -37,7 +35,6 @@ async def check_dns_settings(
     labels = (ACME_DNS, ACME_DNS_SECRET, ACME_DNS_RESOLVER)
     if not new.get(ACME_DNS) or all(old.get(label) == new.get(label) for label in labels):
         return
-    check_level(call.view, DNS_CHALLENGE_LEVEL, "certificates by DNS-01")
     if not new.get(ACME_EMAIL):
         raise InvalidArgumentError("--acme-dns needs an account at the CA: add --acme-email")
     if refusals := find_refusals(new):

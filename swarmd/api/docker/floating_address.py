@@ -7,11 +7,9 @@ when its holder fails.
 from collections.abc import Callable, Iterable, Mapping
 from ipaddress import ip_network
 
-from swarmd.api.writes.levels import check_level
 from swarmd.errors import PreconditionError
 from swarmd.lib.printable import one_line
 from swarmd.model.faults import MAX_DETAIL_CHARS
-from swarmd.model.features import FLOATING_LEVEL
 from swarmd.model.networking.floating import NO_CANDIDATE, plan_floating
 from swarmd.model.node import Node
 from swarmd.model.settings import FLOATING_ADDRESS
@@ -33,7 +31,6 @@ async def check_floating_address(
     plan = plan_floating(labels, nodes.values())
     if plan is None or plan.address == before.get(FLOATING_ADDRESS):
         return
-    check_level(view, FLOATING_LEVEL, "a floating address")
     for node in nodes.values():
         if plan.address in node.host_addresses():
             raise PreconditionError(

@@ -111,7 +111,7 @@ async def leave(call: Call) -> Response:
 def versions(cluster: Cluster) -> Mapping[str, Handler]:
     """The handler that lists each node's swarmd version, by its route's name.
 
-    It reads this manager's own records: in an upgrade, the leader is often too old to answer.
+    It reads this manager's own records: in an upgrade, the leader may be restarting.
     """
 
     async def handle(_: Request) -> Response:

@@ -24,7 +24,6 @@ from swarmd.api.writes import payload_refs as decide_payload_refs
 from swarmd.api.writes import service as decide_service
 from swarmd.api.writes._deployments import list_deployment_risks, read_origin
 from swarmd.api.writes.following import check_followable, describe_retry, show_following
-from swarmd.api.writes.levels import check_level
 from swarmd.api.writes.quota import with_default_limits
 from swarmd.api.writes.route_guards import check_guards_are_kept, check_sent_guards
 from swarmd.dispatcher.control.jobs import is_before_its_first_run
@@ -48,7 +47,6 @@ from swarmd.errors import InvalidArgumentError, NotPermittedError, UnclassifiedE
 from swarmd.lib.memo import Memo
 from swarmd.model.containers.task_api import socket_warning
 from swarmd.model.deployment.project import is_compose
-from swarmd.model.features import DEPLOYMENTS_LEVEL
 from swarmd.model.names import NAMESPACE_LABEL, invented_name, short_image
 from swarmd.model.routing.kept_access import Openings, describe_kept_access, take_openings
 from swarmd.model.routing.route_guards import NO_GUARD, describe_openings, list_guard_warnings
@@ -255,7 +253,7 @@ def _list_socket_warnings(call: Call, old: ServiceSpec | None, new: ServiceSpec)
         return {socket_warning(mount.source) for mount in mounts if mount.type == "bind"}
 
     added = [] if call.author.deployment else sorted(warnings(new) - warnings(old) - {""})
-    return [*added, *list_socket_warnings(call.view, old, new, call.rights)]
+    return [*added, *list_socket_warnings(call.view, old, new)]
 
 
 def _describe_forward_auth(call: Call, spec: ServiceSpec) -> Iterator[str]:
@@ -408,7 +406,7 @@ async def update(call: Call) -> Response:
     rollback_target = previous(view, service) if service and is_rollback else None
     new = with_traefik(spec, view.cluster)
     if service and rollback_target:
-        new = restore_version(view, service, rollback_target, is_manual=True).spec
+        new = restore_version(view, service, rollback_target).spec
         warnings += list_data_warnings(view, service, rollback_target)
         warnings += describe_kept_in_rollback(rollback_target.spec, new)
         warnings += describe_unchanged_files(view, view.spec(service), new)
@@ -501,7 +499,7 @@ async def roll_back(call: Call) -> Response:
     good_version = last_good(call.view, service)
     warnings = list(list_data_warnings(call.view, service, good_version))
     if good_version:
-        restored = restore_version(call.view, service, good_version, is_manual=True).spec
+        restored = restore_version(call.view, service, good_version).spec
         warnings += describe_kept_in_rollback(good_version.spec, restored)
         warnings += describe_lost_protection(call.view.spec(service), restored)
         warnings += describe_displaced_routes(call.view, restored)
@@ -514,7 +512,6 @@ async def progress(call: Call) -> Response:
     """Report whether a service has converged."""
     now = await call.time()
     view = call.view
-    check_level(view, DEPLOYMENTS_LEVEL, "the progress of deployments")
     since = call.request.query.get("since", "0")
     if not re.fullmatch("[0-9]{1,19}", since):
         raise InvalidArgumentError("invalid since: give the Version of an earlier answer")

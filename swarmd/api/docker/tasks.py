@@ -9,10 +9,8 @@ from swarmd.api.listing import encoded_list
 from swarmd.api.message import Response
 from swarmd.api.read import Filters, read_filters
 from swarmd.api.routes import Scope
-from swarmd.api.writes.levels import check_level
 from swarmd.dispatcher.control.slots import Cleanliness
 from swarmd.errors import ConflictError
-from swarmd.model.features import TERMINALS_LEVEL
 from swarmd.model.ids import ServiceID
 from swarmd.model.reason import Cause, Reason
 from swarmd.model.task import Task, TaskState
@@ -43,7 +41,6 @@ async def record_terminal(call: Call) -> Response:
     """Record in the history that the caller opens a terminal in a task (204)."""
 
     def decide(view: View, _now: Timestamp) -> Sequence[Change]:
-        check_level(view, TERMINALS_LEVEL, "terminals in the history")
         task = find_task(view, call.request.params["id"])
         if task.state is not TaskState.RUNNING:
             raise ConflictError(f"task {task.id} is not running")

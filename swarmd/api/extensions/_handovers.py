@@ -19,12 +19,10 @@ from swarmd.api.message import Response
 from swarmd.api.read import read_json
 from swarmd.api.writes import handovers
 from swarmd.api.writes.handover_guards import check_idle, name_request
-from swarmd.api.writes.levels import check_level
 from swarmd.errors import BadRequestError, ConflictError, ErrorCode, NotFoundError
 from swarmd.lib.advice import NextStep
 from swarmd.model.cluster import HOUR
 from swarmd.model.deployment.stack import SavedPlan
-from swarmd.model.features import HANDOVER_LEVEL
 from swarmd.model.ids import NodeID, RequestID, id_from
 from swarmd.model.payload import KEY_BYTES, seal
 from swarmd.model.settings import home_service
@@ -137,7 +135,6 @@ class HandoverHandlers:
         return await _inspect(call)
 
     async def _collect_sites(self, call: Call) -> Mapping[NodeID, Site]:
-        check_level(call.view, HANDOVER_LEVEL, "a hand-back to Compose")
         if self._get_calls is None:
             return {}
         return await self._get_calls().collect_sites(call.view, call.request.params["id"])
@@ -177,7 +174,6 @@ def _check_names(volumes: Sequence[str], homes: Sequence[str]) -> None:
 
 def _begin(call: Call, view: View, node_id: NodeID, now: Timestamp) -> Handover:
     stack = call.request.params["id"]
-    check_level(view, HANDOVER_LEVEL, "handovers by the leader")
     check_idle(view, stack)
     assert view.cluster is not None
     last = view.handovers().get(stack)

@@ -13,7 +13,6 @@ from swarmd.api.message import Handler, Request, Response
 from swarmd.api.read import read_json
 from swarmd.errors import PreconditionError, SwarmError
 from swarmd.lib.advice import NextStep
-from swarmd.model.features import POOL_GROWTH_LEVEL
 from swarmd.model.node import Node
 from swarmd.store.find import find_node
 from swarmd.store.view import View
@@ -49,8 +48,6 @@ class PoolHandlers:
             raise PreconditionError(f"{name} {reason}").with_steps(
                 NextStep("see what to do about it", ("swarmd", "status"))
             )
-        if node.feature_level < POOL_GROWTH_LEVEL:
-            raise PreconditionError(f"{name} runs an older swarmd: upgrade it, or {_ON_HOST}")
         order = HostRequest(grows_pool=True, size_bytes=growth.size_bytes or 0)
         try:
             facts = await self._ask(node, order)

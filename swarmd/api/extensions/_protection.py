@@ -106,7 +106,7 @@ class ProtectionHandlers:
             ) from None
 
     async def _make_plan(self, name: str, options: Options) -> Plan:
-        view, home_plan = await self._plan_homes(name, options)
+        view, home_plan = await self._plan_homes(name)
         homes = list_homes(view, name)
         probe = None if options.is_dry_run else await self._check_repository(view, options)
         named_volumes = (volume for home in home_plan.new_homes for volume in home.named_volumes)
@@ -150,19 +150,14 @@ class ProtectionHandlers:
             await self._check_unused(options)
         return None
 
-    async def _plan_homes(self, name: str, options: Options) -> tuple[View, Plan]:
+    async def _plan_homes(self, name: str) -> tuple[View, Plan]:
         """Plan homes for the data that has none.  Return the state with those homes, and the plan.
 
         A whole project of `swarmd up` has its homes already, so its plan is empty.
         """
         view = self._view()
         check_protectable(view, name)
-        is_project = is_of_project(view, name)
-        if not (is_project or options.makes_homes):
-            raise PreconditionError(
-                f"this client protects only projects of `swarmd up`: upgrade it to protect {name}"
-            )
-        if is_project and find_stack(view, name) == name:
+        if is_of_project(view, name) and find_stack(view, name) == name:
             return view, Plan()
         if self._collect is None:
             raise PreconditionError(f"this manager cannot list the volumes of {name}")
@@ -197,7 +192,7 @@ class ProtectionHandlers:
         options = _read_options(self._view(), request)
         if not options.location:
             raise BadRequestError("name a Location")
-        view, _ = await self._plan_homes(name, options)
+        view, _ = await self._plan_homes(name)
         homes = list_homes(view, name)
         await self._check_unused(options)
         await self._survey(view, homes, options, _make_repository(options, PROBE, is_new=True))

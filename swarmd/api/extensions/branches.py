@@ -17,12 +17,10 @@ from swarmd.api.extensions.tokens import LONGEST_LIFE, MAX_TOKENS
 from swarmd.api.extensions.users import check_name, checked_rights
 from swarmd.api.message import Response
 from swarmd.api.read import read_json
-from swarmd.api.writes.levels import check_level
 from swarmd.errors import BadRequestError, ConflictError, NotFoundError
 from swarmd.lib.api_tokens import SECRET_BYTES
 from swarmd.model.cluster import HOUR
 from swarmd.model.deployment.branch import REF_PATTERN, BranchSpec, FollowedBranch
-from swarmd.model.features import BRANCHES_LEVEL
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.node import Role
 from swarmd.model.spec import SECOND
@@ -80,7 +78,6 @@ async def follow(call: Call) -> Response:
     _check_spec(body.spec)
 
     def decide(view: View, now: Timestamp) -> Sequence[Change]:
-        check_level(view, BRANCHES_LEVEL, "following a branch")
         assert view.cluster is not None
         _check_secrets(view, body.spec)
         if stack in view.expiries():

@@ -18,7 +18,6 @@ from swarmd.api.cluster import Call, CallHandler
 from swarmd.api.extensions._values import shows_values
 from swarmd.api.message import Request, Response
 from swarmd.api.read import read_number, read_time
-from swarmd.api.writes.levels import check_level
 from swarmd.errors import BadRequestError
 from swarmd.explain.event_text import ShownEvent, shown
 from swarmd.explain.hiding import hide_quoted_values
@@ -26,7 +25,6 @@ from swarmd.explain.history import EventQuery, Objects, rewind, search
 from swarmd.explain.runs import beginnings, runs
 from swarmd.explain.timeline import find_deployments, find_past_tasks
 from swarmd.model.cluster import HOUR
-from swarmd.model.features import ACCESS_LEVEL, HISTORY_LEVEL
 from swarmd.model.history import (
     Event,
     NetworkSummary,
@@ -65,7 +63,7 @@ _MAX_REFUSAL_CHARS = 400
 
 async def events(call: Call) -> Response:
     """Respond with the newest events that the query selects, oldest first."""
-    view = _require_history(call.view)
+    view = call.view
     limit = read_number(call.request, "limit") or DEFAULT_LIMIT
     if limit > MAX_LIMIT:
         raise BadRequestError(f"limit is at most {MAX_LIMIT}: use before to get older events")
@@ -116,7 +114,7 @@ async def newest(view: View, query: EventQuery, limit: int) -> list[Event]:
 
 async def job_runs(call: Call) -> Response:
     """Respond with the newest runs of a job, oldest first.  Another service has none."""
-    view = _require_history(call.view)
+    view = call.view
     service = find_service(view, call.request.params["id"])
     run_starts_query = EventQuery(
         object=service.id,
@@ -140,7 +138,7 @@ async def job_runs(call: Call) -> Response:
 async def _show_timeline(call: Call) -> Response:
     """Respond with a service's last deployments, and its past tasks that are no longer stored."""
     now = await call.time()
-    view = _require_history(call.view)
+    view = call.view
     service = find_service(view, call.request.params["id"])
 
     def is_own(event: Event) -> bool:
@@ -176,7 +174,7 @@ async def _show_timeline(call: Call) -> Response:
 
 async def state(call: Call) -> Response:
     """Respond with the objects that existed at the time `at`."""
-    view = _require_history(call.view)
+    view = call.view
     at = read_time(call.request, "at")
     query = _read_query(call.request)
     if at is None:
@@ -288,16 +286,10 @@ async def record_refusal(call: Call) -> Response:
 
 async def _record(call: Call, access: Callable[[View], Change]) -> Response:
     def decide(view: View, _now: Timestamp) -> Sequence[Change]:
-        check_level(view, ACCESS_LEVEL, "backups and commands in the history")
         return [access(view)]
 
     await call.write(decide)
     return respond.empty(204)
-
-
-def _require_history(view: View) -> View:
-    check_level(view, HISTORY_LEVEL, "the history")
-    return view
 
 
 def _describe_coverage(view: View) -> dict[str, str]:

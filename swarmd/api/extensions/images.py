@@ -15,7 +15,6 @@ from swarmd.api.access.placement import ON_WORKERS
 from swarmd.api.access.writes import check_constraints, has_repository
 from swarmd.api.message import Handler, Request, Response, Upload
 from swarmd.api.read import read_json
-from swarmd.api.writes.levels import check_level
 from swarmd.dispatcher.control.logins import login_for
 from swarmd.dispatcher.swarm_logins import login_of
 from swarmd.errors import (
@@ -29,7 +28,6 @@ from swarmd.images.fetch import Images
 from swarmd.images.on_nodes import PullRequest, select_nodes
 from swarmd.lib.advice import NextStep
 from swarmd.model.deployment.rollout import PullPolicy
-from swarmd.model.features import BUILT_IMAGES_LEVEL
 from swarmd.model.grant_advice import advise_granting
 from swarmd.model.ids import ServiceID, Version
 from swarmd.model.names import BUILT, built_parts, built_prefix, is_image, registry_of
@@ -60,7 +58,6 @@ class ImageHandlers:
         """Return the prefix of the stack's built images, or raise NotFoundError for a hidden stack."""
         view = self._view()
         stack = scoped(view, route, request).params["id"]
-        check_level(view, BUILT_IMAGES_LEVEL, "built images")
         return built_prefix(stack)
 
     def _read_image_name(self, route: str, request: Request) -> str:

@@ -8,10 +8,8 @@ from swarmd.api import respond
 from swarmd.api.cluster import Call, CallHandler, Decide
 from swarmd.api.message import Response
 from swarmd.api.read import read_json, read_object_version
-from swarmd.api.writes.levels import check_level
 from swarmd.dispatcher.control.jobs import started_run
 from swarmd.errors import PreconditionError
-from swarmd.model.features import RUNS_LEVEL
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change
 from swarmd.store.find import find_service
@@ -39,7 +37,6 @@ def decide_run(reference: str, args: tuple[str, ...], version: int | None = None
     """
 
     def decide(view: View, now: Timestamp) -> Sequence[Change]:
-        check_level(view, RUNS_LEVEL, "runs with arguments")
         service = find_service(view, reference)
         if service.job is None:
             raise PreconditionError(

@@ -1,8 +1,7 @@
 """`GET /swarmd/logs/search`: the logs of present and past tasks, merged by time.
 
-The nodes do the searching. An older node cannot, and the leader cannot call a node behind NAT. If
-the search has no pattern, the present tasks of such nodes are read as for Docker's logs call, after
-the other lines.
+The nodes do the searching, but the leader cannot call a node behind NAT. If the search has no
+pattern, the present tasks of such nodes are read as for Docker's logs call, after the other lines.
 """
 
 import contextlib

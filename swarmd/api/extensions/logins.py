@@ -11,7 +11,6 @@ from swarmd.api.access.images import check_deployers
 from swarmd.api.cluster import Call, CallHandler
 from swarmd.api.message import Response
 from swarmd.api.read import read_json
-from swarmd.api.writes.levels import check_level
 from swarmd.dispatcher.swarm_logins import parse_scope, sealed, server_of
 from swarmd.errors import (
     BadRequestError,
@@ -22,7 +21,6 @@ from swarmd.errors import (
     ProgramError,
 )
 from swarmd.model.containers.grants import allow_flags, is_program_name, program_grant
-from swarmd.model.features import LOGINS_LEVEL
 from swarmd.model.ids import id_from
 from swarmd.model.login import Login
 from swarmd.model.node import Role
@@ -101,7 +99,6 @@ def _check_form(body: _Body) -> None:
 
 
 def _check_can_store(view: View, scope: str, program: str) -> None:
-    check_level(view, LOGINS_LEVEL, "logins of the swarm")
     managers = (node for node in view.nodes().values() if node.role is Role.MANAGER)
     lacking = sorted(
         node.hostname for node in managers if program_grant(program) not in node.grants

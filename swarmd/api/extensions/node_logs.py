@@ -151,10 +151,6 @@ class NodeLogs:
         finally:
             await upstream.close()
         assert isinstance(answer.body, bytes)
-        if answer.status == HTTPStatus.NOT_FOUND:
-            raise UnavailableError(
-                f"the swarmd of {name} is too old to send its log: upgrade it, or {_JOURNAL_ADVICE}"
-            )
         try:
             if answer.status == HTTPStatus.OK:
                 return msgspec.json.decode(answer.body, type=NodeLog)

@@ -24,7 +24,6 @@ from swarmd.api.cluster import Call, CallHandler
 from swarmd.api.extensions._left_data import find_left_data, give_up_left_data, is_with_its_volumes
 from swarmd.api.message import Response
 from swarmd.api.read import read_json
-from swarmd.api.writes.levels import check_level
 from swarmd.dispatcher.control.data_moves import moves_data
 from swarmd.dispatcher.scheduler.lost_data import (
     RESTORE_LOST,
@@ -46,11 +45,6 @@ from swarmd.health.protection import Protection, list_protections
 from swarmd.health.stranded import assess_slots, awaits_decision, is_coming_back
 from swarmd.lib.advice import Advice, NextStep, encode_advice
 from swarmd.model.deployment.project import is_compose
-from swarmd.model.features import (
-    ARCHIVES_LEVEL,
-    OPERATIONS_LEVEL,
-    STACK_PROTECTION_LEVEL,
-)
 from swarmd.model.ids import id_from
 from swarmd.model.node import Availability
 from swarmd.model.settings import home_label
@@ -67,7 +61,6 @@ from swarmd.store.entry import (
     PutFailover,
     PutNode,
     PutOperation,
-    level_of,
 )
 from swarmd.store.losses import (
     Slot,
@@ -131,7 +124,7 @@ async def list_operations(call: Call) -> Response:
             ),
             "Stack": stack_of(view.bound_spec(service)),
             "IsProject": is_compose(view.spec(service)),
-            "IsProtectable": level_of(view.cluster) >= STACK_PROTECTION_LEVEL,
+            "IsProtectable": True,  # a client of 0.6 reads this
         }
         for service in unsaved_services
         if is_seen(service.name) and stack_of(view.bound_spec(service)) not in view.expiries()
@@ -366,7 +359,7 @@ async def create(call: Call) -> Response:
     drains = call.rights.is_root and request.action is Action.MOVE and call.request.flag("drain")
 
     def decide(view: View, now: Timestamp) -> Sequence[Change]:
-        operation = _build_operation(view, request, run, now)
+        operation = requested(view, request, run, now)
         if drains and moves_data(view):
             return _drain_source(view, operation)
         return [PutOperation(record=operation)]
@@ -378,20 +371,13 @@ async def create(call: Call) -> Response:
         return respond.json({"ID": run})
     now = await call.time()
     view = assume_moved(call.view, request.after)
-    operation = _build_operation(view, request, run, now)
+    operation = requested(view, request, run, now)
     call.permitted(view, [PutOperation(record=operation)], now)
     plan = _try_planning(view, operation)
     warnings = _list_warnings(view, plan)
     return respond.json(
         {"Operation": shown(view, plan), "NodeID": plan.node_id, "Warnings": warnings}
     )
-
-
-def _build_operation(view: View, request: Request, run: str, now: Timestamp) -> Operation:
-    check_level(view, OPERATIONS_LEVEL, "moves and backups of volumes")
-    if request.action in (Action.IMPORT, Action.EXPORT):
-        check_level(view, ARCHIVES_LEVEL, "imports and exports of volumes")
-    return requested(view, request, run, now)
 
 
 def _drain_source(view: View, move: Operation) -> list[Change]:

@@ -8,10 +8,8 @@ import msgspec
 from swarmd.api import respond
 from swarmd.api.cluster import Call, CallHandler
 from swarmd.api.message import Response
-from swarmd.api.writes.levels import check_level
 from swarmd.dispatcher.control.rebalance import followed_by, obstacle
 from swarmd.explain.forecast import Forecast, compared
-from swarmd.model.features import SCALING_LEVEL
 from swarmd.model.service import Service
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, PutService
@@ -23,7 +21,6 @@ async def rebalance(call: Call) -> Response:
     """Respond with the forecast, and with the services that cannot be moved."""
     now = await call.time()
     view = call.view
-    check_level(view, SCALING_LEVEL, "rebalancing")
     names = filter(None, call.request.query.get("services", "").split(","))
     services = [find_service(view, name) for name in names] or [
         service for service in view.services().values() if view.spec(service).mode.replicated

@@ -16,14 +16,12 @@ from swarmd.api import respond
 from swarmd.api.cluster import Call, CallHandler
 from swarmd.api.message import Response
 from swarmd.api.read import read_json
-from swarmd.api.writes.levels import check_level
 from swarmd.errors import BadRequestError, ConflictError, NotFoundError, UnavailableError
 from swarmd.health.notify.addresses import address_of, sealed
 from swarmd.health.notify.messages import trial
 from swarmd.lib.golang import duration_text
 from swarmd.lib.redact import redacted
 from swarmd.model.cluster import HOUR
-from swarmd.model.features import RECEIVERS_LEVEL
 from swarmd.model.ids import id_from
 from swarmd.model.payload import KEY_BYTES
 from swarmd.model.reason import Cause, Reason
@@ -160,7 +158,6 @@ def _check_form(body: _Body) -> None:
 
 
 def _check_room(view: View, name: str) -> None:
-    check_level(view, RECEIVERS_LEVEL, "notifications")
     if _find_by_name(view, name) is None and len(view.receivers()) >= MAX_RECEIVERS:
         raise ConflictError(f"a swarm has at most {MAX_RECEIVERS} receivers: remove one first")
 

@@ -17,12 +17,10 @@ from swarmd.api.extensions.plan import Asked, Planning, forecast_of, seen_differ
 from swarmd.api.extensions.stacks import check_files, written
 from swarmd.api.message import Request, Response
 from swarmd.api.read import read_json
-from swarmd.api.writes.levels import check_level
 from swarmd.engine.version import ApiVersion
 from swarmd.errors import BadRequestError, ConflictError, NotFoundError
 from swarmd.model.deployment.files import StackFile
 from swarmd.model.deployment.stack import AtomicState, SavedPlan
-from swarmd.model.features import STACKS_LEVEL
 from swarmd.model.ids import id_from
 from swarmd.model.payload import KEY_BYTES, NONCE, seal
 from swarmd.model.spec import SECOND
@@ -84,7 +82,6 @@ class SavedPlans:
             raise BadRequestError("a saved plan needs a Seed: send a random text")
         now = await call.time()
         view = call.view
-        check_level(view, STACKS_LEVEL, "saved plans")
         author = None if call.rights.is_root else call.request.caller
         changes = (await self._combine_writes(call, body, version, author))(view, now)
         differences, is_exact = await forecast_of(view, now, changes)

@@ -20,7 +20,6 @@ from swarmd.api.extensions.plan import forecast_of, seen_differences
 from swarmd.api.message import Response
 from swarmd.api.read import read_json
 from swarmd.api.writes.atomic import failed
-from swarmd.api.writes.levels import check_level
 from swarmd.api.writes.payload import remove as remove_payload
 from swarmd.api.writes.rollback import RollbackDecision
 from swarmd.api.writes.undo import UndoDecision, find_save, show_undo
@@ -28,7 +27,6 @@ from swarmd.errors import BadRequestError, ConflictError, InvalidArgumentError, 
 from swarmd.lib.advice import NextStep
 from swarmd.model.deployment.files import StackFile
 from swarmd.model.deployment.stack import AtomicState, StackRevision
-from swarmd.model.features import DEPLOYMENTS_LEVEL, STACKS_LEVEL
 from swarmd.model.ids import Version
 from swarmd.model.user import Rights
 from swarmd.ports import Seconds, Timestamp
@@ -51,7 +49,7 @@ from swarmd.stacks.outcome import (
     shown_outcome,
 )
 from swarmd.stacks.progress import judged
-from swarmd.stacks.recording import Author, catch_up, limit_files, limit_warnings, purged, recorded
+from swarmd.stacks.recording import Author, catch_up, limit_warnings, purged, recorded
 from swarmd.stacks.surplus import list_stopping_services
 from swarmd.stacks.uploads import find_unneeded, is_upload
 from swarmd.store.entry import Change, Kind, PutStackRevision
@@ -262,8 +260,8 @@ async def report(call: Call) -> Response:
         revision = _find_made_by(view, call.request.params["id"], call.author.deployment)
         if revision is None:
             return ()
-        files = limit_files(view, body.files)
-        warnings = limit_warnings(view, body.warnings)
+        files = body.files
+        warnings = limit_warnings(body.warnings)
         atomic = revision.atomic
         revision = replace(revision, files=files, warnings=warnings)
         is_sending = atomic is not None and atomic.state is AtomicState.SENDING
@@ -319,7 +317,6 @@ async def progress(call: Call) -> Response:
         await _await_change(call, after)
     now = await call.time()
     view = call.view
-    check_level(view, DEPLOYMENTS_LEVEL, "the progress of deployments")
     stack = call.request.params["id"]
     number = call.request.query.get("revision", "")
     is_named = number and stack in view.stacks()
@@ -389,7 +386,6 @@ def _fork_with_current_revision(view: View, stack: str) -> View:
 
     Raises SwarmError if the stack has no revision.
     """
-    check_level(view, STACKS_LEVEL, "revisions of stacks")
     fork = forked(view, catch_up(view, stack) if stack else (), view.time)
     if stack not in fork.stacks():
         raise NotFoundError(Kind.STACK, stack)

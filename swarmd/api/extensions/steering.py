@@ -25,7 +25,7 @@ def _list_abort_warnings(view: View, service: Service) -> list[str]:
     rollback_target = way_back(view, service)
     if rollback_target is None:
         return []
-    restored = restore_version(view, service, rollback_target, is_manual=False).spec
+    restored = restore_version(view, service, rollback_target).spec
     return [
         *list_data_warnings(view, service, rollback_target),
         *describe_kept_in_rollback(rollback_target.spec, restored),

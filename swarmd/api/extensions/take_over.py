@@ -14,9 +14,7 @@ from swarmd.api import respond
 from swarmd.api.access.ownership import scoped
 from swarmd.api.message import Handler, Request, Response
 from swarmd.api.read import read_json
-from swarmd.api.writes.levels import check_level
 from swarmd.errors import BadRequestError, ConflictError
-from swarmd.model.features import TAKE_OVER_LEVEL
 from swarmd.model.storage.take_over import Order
 from swarmd.store.find import find_node
 from swarmd.store.view import View
@@ -72,7 +70,6 @@ class TakeOverHandlers:
 
 def check_order(view: View, stack: str, order: Order) -> None:
     """Raise SwarmError for an order that no node may get."""
-    check_level(view, TAKE_OVER_LEVEL, "a take-over from Compose")
     if stack in view.expiries():
         raise ConflictError(f"data that is taken over must not expire: end the TTL of {stack}")
     if not _RUN.fullmatch(order.run):

@@ -12,11 +12,9 @@ from msgspec.structs import replace
 from swarmd.api import respond
 from swarmd.api.cluster import Call, CallHandler
 from swarmd.api.message import Response
-from swarmd.api.writes.levels import check_level
 from swarmd.dispatcher.control.homes import leases_on
 from swarmd.errors import ConflictError
 from swarmd.model.cluster import HOUR, Cluster
-from swarmd.model.features import CLOCKS_LEVEL
 from swarmd.model.node import NodeState
 from swarmd.model.time_reset import TimeReset
 from swarmd.ports import Crypto, Timestamp
@@ -40,7 +38,6 @@ class TimeResets:
         return {"reset_time": self._reset}
 
     async def _reset(self, call: Call) -> Response:
-        check_level(call.view, CLOCKS_LEVEL, "a reset of the swarm's time")
         before = call.view.cluster
         assert before is not None
         offset = await call.cluster.measure_clock_offset()

@@ -14,11 +14,9 @@ from swarmd.api.cluster import Call, CallHandler
 from swarmd.api.extensions.users import check_name, checked_rights
 from swarmd.api.message import Response
 from swarmd.api.read import read_json
-from swarmd.api.writes.levels import check_level, check_stack_patterns
 from swarmd.ca.api_certificates import client_digest
 from swarmd.errors import BadRequestError, ConflictError, NotFoundError
 from swarmd.model.cluster import HOUR
-from swarmd.model.features import RIGHTS_LEVEL
 from swarmd.model.spec import SECOND
 from swarmd.model.user import Rights, Token, UserRole
 from swarmd.ports import Timestamp
@@ -87,8 +85,6 @@ async def create(call: Call) -> Response:
         raise BadRequestError("a token is valid for at least a second, and at most 3650 days")
 
     def decide(view: View, now: Timestamp) -> Sequence[Change]:
-        check_level(view, RIGHTS_LEVEL, "tokens")
-        check_stack_patterns(view, body.stacks)
         assert view.cluster is not None
         tokens = view.cluster.tokens
         if body.user and all(user.name != body.user for user in view.cluster.users):
@@ -151,7 +147,6 @@ async def update(call: Call) -> Response:
         )
         if token.follows and (rights.role, rights.stacks) != (old.role, old.stacks):
             raise ConflictError(f"token {token.name} follows a branch: change only its grants")
-        check_stack_patterns(view, rights.stacks)
         return _store_tokens(view, [*others, replace(token, rights=rights)])
 
     await call.write(decide)

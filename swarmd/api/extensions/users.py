@@ -10,13 +10,11 @@ from swarmd.api.access.grants import parse_grant
 from swarmd.api.cluster import Call, CallHandler
 from swarmd.api.message import Response
 from swarmd.api.read import read_json
-from swarmd.api.writes.levels import check_level, check_stack_patterns
 from swarmd.errors import BadRequestError, ConflictError, NotFoundError
-from swarmd.model.features import RIGHTS_LEVEL, USER_VERSIONS_LEVEL, USERS_LEVEL
 from swarmd.model.names import find_scope_problem
 from swarmd.model.user import Rights, User, UserRole
 from swarmd.ports import Timestamp
-from swarmd.store.entry import Change, PutCluster, level_of
+from swarmd.store.entry import Change, PutCluster
 from swarmd.store.view import View
 
 #: The number is limited because every change of the cluster's record writes all users.
@@ -66,8 +64,6 @@ async def create(call: Call) -> Response:
     user = _apply_changes(User(name=body.name, role=body.role, password_hash=""), body)
 
     def decide(view: View, _now: Timestamp) -> Sequence[Change]:
-        check_level(view, USERS_LEVEL, "users")
-        _check_level(view, user)
         users = _index_users(view)
         if user.name in users:
             raise ConflictError(f"user {user.name} already exists")
@@ -86,8 +82,7 @@ async def update(call: Call) -> Response:
     def decide(view: View, _now: Timestamp) -> Sequence[Change]:
         old, others = _split_off_user(view, call.request.params["id"])
         new = _apply_changes(old, body)
-        _check_level(view, new)
-        if new != old and level_of(view.cluster) >= USER_VERSIONS_LEVEL:
+        if new != old:
             new = msgspec.structs.replace(new, version=old.version + 1)
         return _store_users(view, [*others, new])
 
@@ -154,14 +149,6 @@ def _apply_changes(user: User, body: _Body) -> User:
     return msgspec.structs.replace(
         user, **msgspec.structs.asdict(rights), password_hash=password_hash
     )
-
-
-def _check_level(view: View, user: User) -> None:
-    """Refuse a user that an older manager cannot read, or whose limits its console would ignore."""
-    is_new_role = user.role in (UserRole.DISCOVER, UserRole.DEPLOY)
-    if is_new_role or user.stacks or user.grants or not user.password_hash:
-        check_level(view, RIGHTS_LEVEL, "such a user")
-    check_stack_patterns(view, user.stacks)
 
 
 def _read_body(call: Call) -> _Body:

@@ -18,11 +18,9 @@ from swarmd.api.access.slots import check_slot
 from swarmd.api.access.writes import check_changes, check_exec, check_volume
 from swarmd.api.message import Handler, Request, Response, Upload
 from swarmd.api.read import read_json
-from swarmd.api.writes.levels import check_level
 from swarmd.errors import BadRequestError, ConflictError, NotFoundError
 from swarmd.health.stranded import assess_slots
 from swarmd.lib.advice import encode_advice
-from swarmd.model.features import OPERATIONS_LEVEL
 from swarmd.model.ids import NodeID
 from swarmd.model.node import Node, NodeState
 from swarmd.model.storage.folders import is_folder_volume
@@ -303,7 +301,6 @@ class VolumeHandlers:
     async def create_repository(self, request: Request) -> Response:
         """Create the repository at a location, or verify that a secret opens the one there."""
         view = self._view()
-        check_level(view, OPERATIONS_LEVEL, "backups of volumes")
         repository = read_json(request, msgspec.json.Decoder(_Repository).decode, _Repository())
         await self._catalog.create(view, repository.location, repository.secret_name)
         return respond.empty()

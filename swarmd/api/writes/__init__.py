@@ -38,5 +38,4 @@ handover_guards             keeps tasks from starting beside Compose
 policies                    what every write passes: quotas, branches, TTLs, backups, revisions
 transaction                 combines several writes into one log entry
 rehearsal                   tries the writes of a stack against an empty swarm
-levels                      refuses what older managers cannot read
 """

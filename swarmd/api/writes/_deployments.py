@@ -12,12 +12,12 @@ from swarmd.store.view import View
 def read_origin(request: Request) -> Origin:
     """Return where the request's spec comes from.
 
-    swarmd's clients say it by `keepSettings`, and those of 0.4 by `keepGuards`.  The `service update`
-    of Docker, and of swarmd before 0.7, is known by `registryAuthFrom`, which `stack deploy` never
-    sends.  A library may send that as a default, but it has a user agent of its own.
+    swarmd's clients say it by `keepSettings`.  The `service update` of Docker, and of swarmd before
+    0.7, is known by `registryAuthFrom`, which `stack deploy` never sends.  A library may send that as
+    a default, but it has a user agent of its own.
     """
-    if given_flags := request.query.keys() & {"keepSettings", "keepGuards"}:
-        return Origin.FILES if any(map(request.flag, given_flags)) else Origin.EDIT
+    if "keepSettings" in request.query:
+        return Origin.FILES if request.flag("keepSettings") else Origin.EDIT
     agent = request.header("User-Agent")
     is_command = not agent or agent.startswith("Docker-Client/")
     return Origin.EDIT if is_command and "registryAuthFrom" in request.query else Origin.UNKNOWN

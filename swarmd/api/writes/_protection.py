@@ -12,13 +12,11 @@ from msgspec.structs import replace
 from swarmd.api.cluster import Decide
 from swarmd.api.writes import node as node_writes
 from swarmd.api.writes import service as service_writes
-from swarmd.api.writes.levels import check_level
 from swarmd.api.writes.transaction import Transaction
 from swarmd.dispatcher.control.kept_settings import add_labels, add_named_volumes, put_at_home
 from swarmd.errors import ConflictError, PreconditionError
 from swarmd.lib.advice import NextStep
 from swarmd.model.deployment.project import is_compose
-from swarmd.model.features import PROTECTION_LEVEL, STACK_PROTECTION_LEVEL
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.node import Node
 from swarmd.model.service import Service
@@ -59,11 +57,8 @@ def is_of_project(view: View, name: str) -> bool:
 
 
 def check_protectable(view: View, name: str) -> None:
-    """Raise PreconditionError if a manager is too old, or a service cannot become a stack."""
-    check_level(view, PROTECTION_LEVEL, "`swarmd protect`")
+    """Raise PreconditionError if a service cannot become a stack."""
     stack = find_stack(view, name)
-    if not (stack == name and is_of_project(view, name)):
-        check_level(view, STACK_PROTECTION_LEVEL, "protecting anything but a whole project")
     is_new_stack = not view.services_in(stack)
     if is_new_stack and any(spec.name != stack for spec in list_last_specs(view, stack)):
         raise PreconditionError(
@@ -88,7 +83,6 @@ def give_homes(name: str, homes: Sequence[NewHome]) -> Decide:
     """Return the write that binds services to the nodes on which a plan has found their data."""
 
     def decide(view: View, now: Timestamp) -> Sequence[Change]:
-        check_level(view, STACK_PROTECTION_LEVEL, "protecting a stack")
         check_protectable(view, name)
         check_not_deploying(view, name)
         stack = find_stack(view, name)

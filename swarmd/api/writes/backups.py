@@ -12,14 +12,13 @@ from collections.abc import Iterator, Sequence
 from swarmd.api.access.ownership import stack_of, stack_of_name
 from swarmd.api.writes.transaction import Transaction
 from swarmd.dispatcher.control.homes import move_home
-from swarmd.model.features import FORMER_NAMES_LEVEL
 from swarmd.model.settings import home_label
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.storage.volumes import SHARED_HOME
 from swarmd.ports import Timestamp
 from swarmd.stacks.content import forked
 from swarmd.stacks.kept_protection import find_inherited_home
-from swarmd.store.entry import Change, PutSpec, level_of
+from swarmd.store.entry import Change, PutSpec
 from swarmd.store.homes import homes_of
 from swarmd.store.view import View
 from swarmd.volumes.former_names import inherit_backups
@@ -30,7 +29,7 @@ def add_inherited_backups(
 ) -> Sequence[Change]:
     """Return the changes, plus those that let a home and its backups follow a renamed service."""
     specs = list(_list_new_sharers(view, changes))
-    if not specs or level_of(view.cluster) < FORMER_NAMES_LEVEL:
+    if not specs:
         return changes
     write = Transaction(forked(view, changes, now), now)
     for spec in specs:  # `swarmd up` does this itself for a project

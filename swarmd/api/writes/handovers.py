@@ -14,7 +14,6 @@ from swarmd.api.writes.expired import remove_members
 from swarmd.dispatcher.control.slots import PLACED
 from swarmd.dispatcher.control.versions import canary_share
 from swarmd.errors import PreconditionError
-from swarmd.model.features import HANDOVER_LEVEL
 from swarmd.model.names import APP_RECORD_LABEL
 from swarmd.model.service import Order
 from swarmd.model.settings import is_one_off
@@ -112,8 +111,6 @@ def check_hand_back(view: View, record: Handover) -> None:
             raise PreconditionError("a node with its data was removed")
         if problem := absence(node):
             raise PreconditionError(f"{name_of(node)} {problem}: bring it back, or remove it")
-        if node_id in copying_node_ids and node.feature_level < HANDOVER_LEVEL:
-            raise PreconditionError(f"{name_of(node)} runs an older swarmd: upgrade it")
     for item in record.returns:
         current = find_record_on(view, item.volume, item.move.source)
         if item.generation and not (current and current.generation == item.generation):

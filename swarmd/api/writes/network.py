@@ -13,7 +13,6 @@ from collections.abc import Iterator, Sequence
 import msgspec
 
 from swarmd.api.cluster import Decide
-from swarmd.api.writes.levels import check_level
 from swarmd.api.writes.subnet_checks import check_ipv6_size, check_range, check_subnets, warnings
 from swarmd.dispatcher.control.addresses import subnet_config
 from swarmd.dispatcher.control.pools import avoidable
@@ -29,16 +28,6 @@ from swarmd.errors import (
 )
 from swarmd.health.stranded import assess_slots
 from swarmd.lib.advice import Advice, NextStep, chain_steps
-from swarmd.model.features import (
-    AUXILIARY_LEVEL,
-    ENCRYPTION_LEVEL,
-    EXTENSIONS_LEVEL,
-    IPAM_OPTIONS_LEVEL,
-    IPV6_LEVEL,
-    NODE_LOCAL_LEVEL,
-    SEGMENTS_LEVEL,
-    SUPERNET_LEVEL,
-)
 from swarmd.model.ids import NetworkID, RequestID, ServiceID, id_from
 from swarmd.model.names import PREDEFINED_NETWORKS, VXLAN_IDS, dns_name_problem
 from swarmd.model.network import (
@@ -62,7 +51,7 @@ from swarmd.model.routing.routes import is_in_mesh
 from swarmd.model.settings import read_encryption
 from swarmd.ports import Timestamp
 from swarmd.store.encryption import get_enforced
-from swarmd.store.entry import Change, Delete, Kind, PutContainer, PutNetwork, level_of
+from swarmd.store.entry import Change, Delete, Kind, PutContainer, PutNetwork
 from swarmd.store.find import check_new, find_network
 from swarmd.store.losses import list_stranded_slots
 from swarmd.store.view import View
@@ -172,12 +161,11 @@ def create(request_id: RequestID, spec: NetworkSpec) -> Decide:
         _check_hosts(view, () if spec.is_node_local else requested_subnets, now)
         network = _build_network(view, request_id, spec)
         if spec.enable_ipv6:
-            check_level(view, IPV6_LEVEL, "IPv6 in networks of the swarm")
             assert view.cluster is not None
             check_ipv6_size(network, view.cluster.subnet_size)
-        _check_levels(view, network.spec)
+        if EXTENDS_LABEL in spec.labels:
+            _check_extension(view, spec)
         if spec.is_node_local:
-            check_level(view, NODE_LOCAL_LEVEL, f"networks with the driver {spec.driver}")
             _check_driver(view, spec.driver)
             subnets = tuple(map(subnet_config, spec.ipam_configs))
             network = msgspec.structs.replace(network, subnets=subnets)
@@ -189,7 +177,6 @@ def create(request_id: RequestID, spec: NetworkSpec) -> Decide:
 
 def _check_extension(view: View, spec: NetworkSpec) -> None:
     """Check an overlay that extends an existing bridge network of one node to the other nodes."""
-    check_level(view, EXTENSIONS_LEVEL, "shared networks")
     bridge = read_extended(spec.labels)
     is_plain = spec.attachable and not spec.is_node_local and len(spec.ipam_configs) <= 1
     if not (bridge and view.node(bridge.node_id) and is_plain):
@@ -202,37 +189,22 @@ def _check_extension(view: View, spec: NetworkSpec) -> None:
             raise ConflictError(f"network {other.spec.name} extends that bridge already: use it")
 
 
-def _check_levels(view: View, spec: NetworkSpec) -> None:
-    if EXTENDS_LABEL in spec.labels:
-        _check_extension(view, spec)
-    if any(config.auxiliary for config in spec.ipam_configs):
-        check_level(view, AUXILIARY_LEVEL, "reserved addresses")
-    if spec.ipam_options:
-        check_level(view, IPAM_OPTIONS_LEVEL, "IPAM options")
-    if spec.is_encrypted:
-        check_level(view, ENCRYPTION_LEVEL, "encrypted networks")
-
-
 def _build_network(view: View, request_id: RequestID, spec: NetworkSpec) -> Network:
-    can_merge_subnets = not spec.is_node_local and level_of(view.cluster) >= SUPERNET_LEVEL
-    supernet = supernet_of(spec) if can_merge_subnets else ""
+    supernet = "" if spec.is_node_local else supernet_of(spec)
     network = Network(
         id=network_id(request_id), spec=_apply_default_encryption(view, spec), supernet=supernet
     )
-    if unused_subnets(network) and not _explain_single_bridge(view, spec):
+    if unused_subnets(network) and not _explain_single_bridge(spec):
         return segmented(network)
     return network
 
 
-def _explain_single_bridge(view: View, spec: NetworkSpec) -> str:
+def _explain_single_bridge(spec: NetworkSpec) -> str:
     """Return why this overlay cannot have segments, or an empty string if it can."""
     if spec.ingress:
         return "the ingress network uses one CIDR block"
     if len(spec.ipam_configs) > _MAX_SEGMENTS:
         return f"an overlay has at most {_MAX_SEGMENTS} disjoint subnets"
-    levels = [node.feature_level for node in view.nodes().values() if node.description]
-    if min([level_of(view.cluster), *levels]) < SEGMENTS_LEVEL:
-        return "a node's swarmd is too old for disjoint subnets"
     return ""
 
 
@@ -243,7 +215,7 @@ def warning(view: View, request_id: RequestID, spec: NetworkSpec) -> str:
     if unused:
         unused_warning = (
             f"network {spec.name} assigns no addresses from {unused}: "
-            f"{_explain_single_bridge(view, spec)}. For more addresses, create it with one larger subnet"
+            f"{_explain_single_bridge(spec)}. For more addresses, create it with one larger subnet"
         )
     return "; ".join(filter(None, (unused_warning, *warnings(spec))))
 

@@ -12,7 +12,6 @@ from collections.abc import Mapping, Sequence
 import msgspec
 
 from swarmd.api.cluster import Decide
-from swarmd.api.writes.levels import check_level
 from swarmd.api.writes.transaction import Transaction
 from swarmd.ca.authorize import READMITTED_WITHIN
 from swarmd.ca.former import with_removed
@@ -23,7 +22,6 @@ from swarmd.dispatcher.scheduler.reverted_data import advise_on_conflict_at
 from swarmd.errors import PreconditionError, SwarmError
 from swarmd.health.stranded import assess_slots
 from swarmd.lib.advice import Advice, NextStep
-from swarmd.model.features import LOSSES_LEVEL, READMISSION_LEVEL
 from swarmd.model.ids import NodeID
 from swarmd.model.node import Node, NodeSpec, NodeState, Role
 from swarmd.model.node_steps import advise_demoting, advise_joining, advise_removing
@@ -34,7 +32,7 @@ from swarmd.model.settings import (
     move_after,
 )
 from swarmd.ports import Timestamp
-from swarmd.store.entry import Change, Delete, Kind, PutCluster, PutNode, level_of
+from swarmd.store.entry import Change, Delete, Kind, PutCluster, PutNode
 from swarmd.store.find import find_unique_node, refer_to_node
 from swarmd.store.losses import (
     find_newest_copy,
@@ -143,7 +141,6 @@ def readmit(reference: str) -> Decide:
 
     def decide(view: View, now: Timestamp) -> Sequence[Change]:
         node = find_unique_node(view, reference)
-        check_level(view, READMISSION_LEVEL, "readmitting a node")
         if node.status.has_left:
             raise PreconditionError(f"node {node.id} has left the swarm: join its host again")
         if node.status.state is NodeState.READY:
@@ -221,13 +218,7 @@ def _check_data(view: View, node: Node, now: Timestamp, *, force: bool) -> None:
     """Raise PreconditionError if removing the node would give up data without consent."""
     name = name_of(node)
     slots = list_stranded_slots(view, node)
-    slots_with_copy = [slot for slot in slots if find_newest_copy(view, slot)]
     condition = f", if {name} is lost for good"
-    if slots_with_copy and level_of(view.cluster) < LOSSES_LEVEL:
-        raise PreconditionError(
-            f"{name} has data that cannot wait for its restore until all managers are "
-            "upgraded: move or restore it first"
-        ).with_steps(*advise_restoring(view, slots_with_copy, now, condition=condition).steps)
     services = filter(None, (view.service_named(service) for service, _ in slots))
     if force or all(move_after(view.spec(service).labels) is not None for service in services):
         return
@@ -238,6 +229,7 @@ def _check_data(view: View, node: Node, now: Timestamp, *, force: bool) -> None:
             *outlook.advice.steps
         )
     remarks, restores = advise_restoring(view, slots, now, condition=condition)
+    slots_with_copy = [slot for slot in slots if find_newest_copy(view, slot)]
     fate = "waits for a restore" if slots_with_copy else "starts elsewhere with empty volumes"
     if slots_with_copy and slots_with_copy != slots:
         fate += ", or starts empty without a backup"

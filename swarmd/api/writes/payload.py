@@ -12,7 +12,6 @@ from collections.abc import Iterator, Sequence
 import msgspec
 
 from swarmd.api.cluster import Decide
-from swarmd.api.writes.levels import check_level
 from swarmd.api.writes.swarm_secrets import why_needed
 from swarmd.dispatcher.control.revisions import ahead_since
 from swarmd.errors import (
@@ -21,7 +20,6 @@ from swarmd.errors import (
     SequenceError,
     UnsupportedError,
 )
-from swarmd.model.features import GENERATED_SECRETS_LEVEL, PAYLOADS_LEVEL
 from swarmd.model.ids import RequestID, id_from
 from swarmd.model.limits import payload_problem
 from swarmd.model.names import NAMESPACE_LABEL, payload_name_problem
@@ -73,9 +71,6 @@ def create(kind: Kind, payload: Payload) -> Decide:
     """Return the write that creates the first revision of a secret or config."""
 
     def decide(view: View, _now: Timestamp) -> Sequence[Change]:
-        check_level(view, PAYLOADS_LEVEL, f"{kind}s")
-        if payload.spec.generator:
-            check_level(view, GENERATED_SECRETS_LEVEL, "generated secrets")
         if view.id_by_name(kind, payload.spec.name) is not None:
             raise NameInUseError(kind, payload.spec.name)
         check_new(view, kind, payload.id)
@@ -101,7 +96,6 @@ def update(kind: Kind, reference: str, version: int, wanted: Payload, crypto: Cr
             generator = generator or newest.spec.generator
         spec = msgspec.structs.replace(wanted.spec, templating=templating, generator=generator)
         if generator:
-            check_level(view, GENERATED_SECRETS_LEVEL, "generated secrets")
             _check_stack(kind, newest.spec, spec)
         is_same = not has_data(wanted) or has_same_data(crypto, newest, wanted)
         if is_same and templating == newest.spec.templating:

@@ -12,7 +12,6 @@ from collections.abc import Mapping, Sequence
 
 from msgspec.structs import replace
 
-from swarmd.api.writes.levels import check_level, check_stack_patterns
 from swarmd.dispatcher.scheduler.quota import (
     CPUS,
     MEMORY,
@@ -33,7 +32,6 @@ from swarmd.dispatcher.scheduler.quota import (
 )
 from swarmd.errors import BadRequestError, ConflictError
 from swarmd.model.cluster import Quota
-from swarmd.model.features import QUOTAS_LEVEL
 from swarmd.model.names import find_scope_problem, match_stack
 from swarmd.model.sameness import is_same_work
 from swarmd.model.scheduling.autoscale import policy_of
@@ -55,7 +53,6 @@ _LIMITS = {CPUS: ("CPU", "--limit-cpu"), MEMORY: ("memory", "--limit-memory")}
 
 def changed(view: View, stack: str, fields: Mapping[str, int]) -> Sequence[Change]:
     """Return the changes that set these fields of a stack's quota.  An empty quota is removed."""
-    check_level(view, QUOTAS_LEVEL, "quotas")
     assert view.cluster is not None
     quota = replace(quota_of(view, stack) or Quota(), **fields)
     _check_form(quota)
@@ -73,7 +70,6 @@ def _check_new_scope(view: View, scope: str) -> None:
     assert view.cluster is not None
     if "*" in scope and (problem := find_scope_problem(scope)):
         raise BadRequestError(problem)
-    check_stack_patterns(view, [scope])
     for other in view.cluster.quotas:
         if any(
             wider.endswith("*") and match_stack([wider], narrower.removesuffix("*"))

@@ -35,7 +35,6 @@ from swarmd.errors import ConflictError, InvalidArgumentError, PreconditionError
 from swarmd.lib.advice import Advice, NextStep, merge_steps
 from swarmd.model.deployment.project import is_compose
 from swarmd.model.deployment.stack import StackObject, StackRevision
-from swarmd.model.features import CANARY_LEVEL, PROJECTS_LEVEL
 from swarmd.model.ids import RequestID, id_from
 from swarmd.model.names import NAMESPACE_LABEL, registry_of
 from swarmd.model.payload import (
@@ -66,7 +65,7 @@ from swarmd.stacks.protection import find_protection, list_last_specs
 from swarmd.stacks.unchanged_files import describe_unchanged_files
 from swarmd.stacks.uploads import find_mounted, is_upload
 from swarmd.store.data_location import Verdict, locate_data
-from swarmd.store.entry import Change, Delete, Kind, PutService, PutSpec, level_of
+from swarmd.store.entry import Change, Delete, Kind, PutService, PutSpec
 from swarmd.store.find import find_newest, refer_to_node
 from swarmd.store.saves import advise_undo
 from swarmd.store.stacks import content_at, network_names
@@ -429,7 +428,7 @@ class RollbackDecision:
             decide = decide_service.create(self._make_request_id(member), spec, auth)
         self._write.add(self._pin_former_versions(decide(view, now), member, spec))
         restored = view.service_named(member.name)
-        if restored and service is None and level_of(view.cluster) >= PROJECTS_LEVEL:
+        if restored and service is None:
             # The revision's spec does not tell which of its settings were made by hand.
             self._write.add([PutService(record=replace(restored, file_settings=()))])
         # An automatic rollback must not start a service that is stopped.
@@ -540,7 +539,7 @@ def _without_canary(view: View, stored: StoredSpec) -> StoredSpec:
     A canary that is running already stays a canary.
     """
     service = view.service(stored.service_id)
-    if service is None or CANARY not in stored.spec.labels or level_of(view.cluster) < CANARY_LEVEL:
+    if service is None or CANARY not in stored.spec.labels:
         return stored
     if is_same_work(view.spec(service), stored.spec):
         return stored

@@ -11,7 +11,6 @@ from swarmd.api.writes.undo import advance_undo
 from swarmd.dispatcher.control.versions import last_good
 from swarmd.errors import PreconditionError
 from swarmd.model.cluster import HOUR
-from swarmd.model.features import SAVES_LEVEL
 from swarmd.model.ids import id_from
 from swarmd.model.node import Node
 from swarmd.model.service import Service
@@ -162,15 +161,14 @@ def _choose_operation(
         operation = queued(view, action, service.name, slot, run, now)
         return replace(operation, is_requested=True, revision=save.revision, mode=mode)
 
-    has_pool = home.pool and home.feature_level >= SAVES_LEVEL
     is_mirrored = mirror_interval(view.spec(service).labels)
-    if has_pool and (is_mirrored or has_pooled_data(view, service, slot, home)):
+    if home.pool and (is_mirrored or has_pooled_data(view, service, slot, home)):
         snapshot = find_or_queue(Action.SNAPSHOT, Mode.LIVE)
         if snapshot.phase is not Phase.FAILED or not location_of(view):
             return snapshot
     if location_of(view):
         return find_or_queue(Action.BACKUP, None)
-    return find_or_queue(Action.SNAPSHOT, Mode.STOPPED) if has_pool else None
+    return find_or_queue(Action.SNAPSHOT, Mode.STOPPED) if home.pool else None
 
 
 def _to_saved_home(view: View, data: StackData, operation: Operation) -> SavedHome:

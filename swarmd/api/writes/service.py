@@ -15,7 +15,6 @@ import msgspec
 
 from swarmd.api.cluster import Decide
 from swarmd.api.proxy.network_views import SERVICE_NETWORKS
-from swarmd.api.writes.levels import check_level, check_nodes, check_port_addresses
 from swarmd.api.writes.payload_refs import check_there
 from swarmd.api.writes.route_guards import check_guards_take_effect
 from swarmd.api.writes.route_options import check_route_options
@@ -40,30 +39,6 @@ from swarmd.errors import (
     UnclassifiedError,
     UnsupportedError,
 )
-from swarmd.model.containers.container_options import NO_OPTIONS, ContainerOptions, options_of
-from swarmd.model.containers.docker_socket import SWARM
-from swarmd.model.features import (
-    CANARY_LEVEL,
-    CONTAINER_OPTIONS_LEVEL,
-    DISK_LEVEL,
-    DOCKER_SOCKET_LEVEL,
-    GENERATED_SECRETS_LEVEL,
-    HOOKS_LEVEL,
-    IMAGE_VOLUMES_LEVEL,
-    ISOLATION_LEVEL,
-    JOBS_LEVEL,
-    NAMED_UNITS_LEVEL,
-    PAYLOADS_LEVEL,
-    PLACEMENT_LEVEL,
-    PROBES_LEVEL,
-    PROJECTS_LEVEL,
-    RUNS_LEVEL,
-    SCALING_LEVEL,
-    SECRET_VARIABLES_LEVEL,
-    SWAP_LEVEL,
-    TASK_API_LEVEL,
-    VIP_COUNTS_LEVEL,
-)
 from swarmd.model.ids import RequestID, ServiceID, Version, id_from
 from swarmd.model.names import invented_name, registry_of
 from swarmd.model.networking.segments import clear_text_problem
@@ -71,21 +46,15 @@ from swarmd.model.payload import payload_ids
 from swarmd.model.routing.routes import is_in_mesh, routes_of, with_traefik
 from swarmd.model.sameness import is_equivalent, is_same_work
 from swarmd.model.scheduling.autoscale import policy_of, read_policy
-from swarmd.model.scheduling.constraints import parse
-from swarmd.model.scheduling.schedule import overlaps_runs
 from swarmd.model.service import Service, StoredSpec
-from swarmd.model.settings import CANARY, PREFER, PRUNE_IMAGES, PUBLISH_ON, STRATEGY, turned_on
 from swarmd.model.spec import NetworkAttachmentConfig, PortConfig, ServiceSpec
 from swarmd.model.storage.homes import check_failover_removal
 from swarmd.model.storage.operation import describe_incoming_mount
-from swarmd.model.storage.volumes import REPLICA_SUFFIX, SHARED_HOME
-from swarmd.model.validation.needed_level import has_secret_variables
 from swarmd.ports import Timestamp
 from swarmd.stacks.manual_settings import list_covered, track_file_settings
-from swarmd.store.entry import Change, Delete, Kind, PutService, PutSpec, level_of
+from swarmd.store.entry import Change, Delete, Kind, PutService, PutSpec
 from swarmd.store.find import check_new, find_network, find_service
 from swarmd.store.sequencer import check_version
-from swarmd.store.usage import reservations
 from swarmd.store.view import View
 
 FIRST_VERSION = Version(1)
@@ -109,9 +78,7 @@ def create(
     """
 
     def decide(view: View, now: Timestamp) -> Sequence[Change]:
-        if spec.mode.kind.is_job:
-            check_level(view, JOBS_LEVEL, "jobs")
-        _check_label_levels(view, spec)
+        _check_labels(view, spec)
         named_spec = msgspec.structs.replace(
             spec, name=spec.name or _generate_free_name(view, request_id)
         )
@@ -125,7 +92,7 @@ def create(
         if view.id_by_name("service", named_spec.name) is not None:
             raise NameInUseError("service", named_spec.name)
         check_new(view, Kind.SERVICE, identity)
-        stored = untried(view, identity, FIRST_VERSION, chosen.spec)
+        stored = untried(identity, FIRST_VERSION, chosen.spec)
         service = Service(
             id=identity,
             name=resolved.name,
@@ -134,7 +101,7 @@ def create(
             declined=chosen.declined,
             job=first_run(spec, now),
         )
-        if file_labels is not None and level_of(view.cluster) >= PROJECTS_LEVEL:
+        if file_labels is not None:
             file_settings = tuple(sorted(list_covered(file_labels)))
             service = msgspec.structs.replace(service, file_settings=file_settings)
         return [PutSpec(record=stored), PutService(record=service)]
@@ -178,7 +145,7 @@ def update(
             raise InvalidArgumentError(problem)
         check_guards_take_effect(old, resolved)
         check_failover_removal(old.labels, spec.labels)
-        _check_label_levels(view, spec)
+        _check_labels(view, spec)
         if (
             service.job is None
             or not is_same_work(old, resolved)
@@ -207,9 +174,7 @@ def update(
             registry_auth=registry_auth or kept_auth,
             registry="" if registry_auth else kept_registry,
             previous_registry=service.registry,
-            previous_registry_auth=service.registry_auth
-            if level_of(view.cluster) >= PAYLOADS_LEVEL
-            else None,
+            previous_registry_auth=service.registry_auth,
             declined=chosen.declined,
             client_version=None,
             scaling=service.scaling if stays_autoscaled else None,
@@ -251,34 +216,12 @@ def _scale_last_good(view: View, service: Service, spec: ServiceSpec) -> list[Ch
     return [PutSpec(record=msgspec.structs.replace(good, spec=scaled))]
 
 
-def _check_label_levels(view: View, spec: ServiceSpec) -> None:
+def _check_labels(view: View, spec: ServiceSpec) -> None:
     if not spec.has_settings:
         return
-    if overlaps_runs(spec.labels):
-        check_level(view, RUNS_LEVEL, "overlapping runs")
-    if policy := policy_of(spec):
-        check_level(view, SCALING_LEVEL, "autoscaling")
-        if policy.needs_vip_counts:
-            check_level(view, VIP_COUNTS_LEVEL, "counting connections without a published port")
-            read_policy(_resolve_spec(view, spec))  # a node-local network has no virtual address
-    if spec.labels.get(PUBLISH_ON):
-        check_port_addresses(view)
-    service = view.service_named(spec.name)
-    stored_labels = view.spec(service).labels if service else {}
-    check_route_options(view, stored_labels, spec.labels)
-    share = spec.labels.get(CANARY)
-    starts_canary = service and (
-        share != stored_labels.get(CANARY) or not is_same_work(view.spec(service), spec)
-    )
-    if share and starts_canary:
-        check_level(view, CANARY_LEVEL, "canaries")
-        check_nodes(view, CANARY_LEVEL, "canaries")  # each node splits the traffic that it gets
-    if spec.labels.get(PRUNE_IMAGES) == "off":
-        check_level(view, DISK_LEVEL, f"the label {PRUNE_IMAGES}=off")
-    # A service may have had these two labels before swarmd read them, so unchanged values pass.
-    old_values = {(label, stored_labels.get(label)) for label in (PREFER, STRATEGY)}
-    for setting in turned_on(dict(spec.labels.items() - old_values)):
-        check_level(view, setting.level, f"the label {setting.label}")
+    if (policy := policy_of(spec)) and policy.needs_vip_counts:
+        read_policy(_resolve_spec(view, spec))  # a node-local network has no virtual address
+    check_route_options(spec.labels)
 
 
 def _find_kept_auth(view: View, service: Service, auth_from: str) -> tuple[str, str]:
@@ -359,32 +302,25 @@ def _check_mounts(view: View, spec: ServiceSpec) -> None:
     for mount in container.mounts:
         if mount.type == "volume" and mount.source.endswith(suffixes):
             raise InvalidArgumentError(describe_incoming_mount(mount.source))
-        if mount.source.endswith(REPLICA_SUFFIX) and spec.labels.get(SHARED_HOME):
-            check_level(view, IMAGE_VOLUMES_LEVEL, "a volume for each replica at a shared home")
 
 
 def _resolve_spec(view: View, spec: ServiceSpec) -> ServiceSpec:
     """Return the spec with network ids in place of names.  Raises if the cluster cannot run it."""
     spec = with_traefik(spec, view.cluster)
     template = spec.task_template
-    _check_placement_level(view, spec)
-    if any(resource.named_resource_spec for resource in reservations(spec).generic_resources):
-        check_level(view, NAMED_UNITS_LEVEL, "reservations of a named resource")
-    if template.resources and spec.swap_settings:
-        check_level(view, SWAP_LEVEL, "settings of swap")
-    _check_relations(view, spec)
+    if problem := cycle_problem(view, spec):
+        raise InvalidArgumentError(problem)
     _check_mounts(view, spec)
     if not (template.networks or is_in_mesh(spec)):
         return spec
     networks = tuple(_resolve_network(view, config) for config in template.networks)
     _check_encryption(view, networks)
-    if any(config.target == "none" for config in networks):
-        check_level(view, ISOLATION_LEVEL, "the network none")
-        if len(networks) > 1 or spec.ports or routes_of(spec):
-            raise InvalidArgumentError(
-                "nothing reaches a task in the network none: remove the service's other networks, "
-                "ports and routes, or choose another network"
-            )
+    is_unreachable = any(config.target == "none" for config in networks)
+    if is_unreachable and (len(networks) > 1 or spec.ports or routes_of(spec)):
+        raise InvalidArgumentError(
+            "nothing reaches a task in the network none: remove the service's other networks, "
+            "ports and routes, or choose another network"
+        )
     has_ingress = any(network.is_ingress for network in view.networks().values())
     if not has_ingress and is_in_mesh(spec):
         raise PreconditionError("service needs ingress network, but no ingress network is present")
@@ -399,37 +335,6 @@ def _resolve_spec(view: View, spec: ServiceSpec) -> ServiceSpec:
     return msgspec.structs.replace(
         spec, task_template=msgspec.structs.replace(template, networks=networks)
     )
-
-
-def _check_placement_level(view: View, spec: ServiceSpec) -> None:
-    for expression in spec.constraints:
-        if parse(expression).is_extended:
-            check_level(view, PLACEMENT_LEVEL, f"the constraint '{expression}'")
-
-
-def _check_option_levels(view: View, options: ContainerOptions) -> None:
-    check_level(view, CONTAINER_OPTIONS_LEVEL, "swarmd.* container labels")
-    if options.changes_isolation:
-        check_level(view, ISOLATION_LEVEL, "pid, ipc and runtime")
-    if options.hooks:
-        check_level(view, HOOKS_LEVEL, "hooks")
-    if options.api:
-        check_level(view, TASK_API_LEVEL, "--api discover")
-    if options.docker_socket == SWARM:
-        check_level(view, DOCKER_SOCKET_LEVEL, "--docker-socket swarm")
-    if options.ready or options.live:
-        check_level(view, PROBES_LEVEL, "probes")
-    if options.command_secrets:
-        check_level(view, GENERATED_SECRETS_LEVEL, "secrets in commands")
-
-
-def _check_relations(view: View, spec: ServiceSpec) -> None:
-    if (options := options_of(spec)) != NO_OPTIONS:
-        _check_option_levels(view, options)
-    if has_secret_variables(spec):
-        check_level(view, SECRET_VARIABLES_LEVEL, "secrets in variables")
-    if problem := cycle_problem(view, spec):
-        raise InvalidArgumentError(problem)
 
 
 def _resolve_network(view: View, config: NetworkAttachmentConfig) -> NetworkAttachmentConfig:

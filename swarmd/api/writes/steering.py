@@ -10,13 +10,11 @@ from functools import partial
 from msgspec.structs import replace
 
 from swarmd.api.cluster import Decide
-from swarmd.api.writes.levels import check_level
 from swarmd.dispatcher.control.rollback import go_back, obstacle
 from swarmd.dispatcher.control.slots import Cleanliness
 from swarmd.dispatcher.control.versions import canary_share, way_back
 from swarmd.errors import PreconditionError
 from swarmd.lib.advice import NextStep
-from swarmd.model.features import CANARY_LEVEL, ORDERS_LEVEL
 from swarmd.model.sameness import is_equivalent
 from swarmd.model.service import ABORTED, Awaited, Order, Service, UpdateState, UpdateStatus
 from swarmd.model.settings import is_one_off
@@ -127,7 +125,6 @@ def aborted(
 
 def _give_order(order: Order, view: View, service: Service, _now: Timestamp) -> list[Change]:
     """Return the changes that ask the leader to stop, start or restart the service's tasks."""
-    check_level(view, ORDERS_LEVEL, f"`swarmd {order}`")
     if order is not Order.START and canary_share(view, service) is not None:
         promote = ("swarmd", "service", "promote", service.name)
         raise PreconditionError(f"service {service.name} has a canary").with_steps(
@@ -168,7 +165,6 @@ def steer(verb: str, reference: str, version: int | None = None) -> Decide:
     """
 
     def decide(view: View, now: Timestamp) -> Sequence[Change]:
-        check_level(view, CANARY_LEVEL, f"`service {verb}`")
         service = find_service(view, reference)
         if version is not None:
             check_version(view, service.seen_version, version)

@@ -9,7 +9,6 @@ import msgspec
 
 from swarmd.api.access.listener_settings import operators_certificate, wanted
 from swarmd.api.cluster import Decide
-from swarmd.api.writes.levels import check_level, check_nodes
 from swarmd.api.writes.route_options import check_route_options
 from swarmd.api.writes.traefik import with_services
 from swarmd.ca.locks import next_lock
@@ -21,13 +20,6 @@ from swarmd.errors import (
 )
 from swarmd.lib.redact import redacted
 from swarmd.model.cluster import HOUR, Cluster, ClusterSpec, JoinSecrets
-from swarmd.model.features import (
-    LOCK_LEVEL,
-    OPERATIONS_LEVEL,
-    RIGHTS_LEVEL,
-    ROTATION_LEVEL,
-    ROUTES_LEVEL,
-)
 from swarmd.model.settings import BACKUP_SECRET, BACKUP_TO, check_swarm_settings
 from swarmd.ports import Crypto, Timestamp
 from swarmd.routes.certificates import wish_in
@@ -36,8 +28,6 @@ from swarmd.store.sequencer import check_version
 from swarmd.store.view import View
 from swarmd.volumes.repository import credentials_in
 from swarmd.wire.swarm import SpecChange
-
-_ROTATION_FEATURE = "another root certificate"
 
 
 def check_spec(spec: ClusterSpec) -> None:
@@ -97,13 +87,10 @@ def update(
         check_version(view, cluster.meta.spec_version, version)
         spec = change.over(cluster.spec)
         check_spec(spec)
-        check_route_options(view, cluster.spec.labels, spec.labels)
+        check_route_options(spec.labels)
         if spec.labels.get(BACKUP_TO):
-            check_level(view, OPERATIONS_LEVEL, "backups of volumes")
             credentials_in(view, crypto, spec.labels.get(BACKUP_SECRET, ""))
-        # `wish_in` returns the ACME settings, if the labels ask for certificates.
-        if wish_in(view, crypto, spec.labels):
-            check_level(view, ROUTES_LEVEL, "certificates by ACME")
+        wish_in(view, crypto, spec.labels)  # raises if the ACME settings are invalid
         secrets = JoinSecrets(
             worker=renewal.worker or cluster.join_secrets.worker,
             manager=renewal.manager or cluster.join_secrets.manager,
@@ -114,10 +101,8 @@ def update(
             is_rotated=renewal.rotates_unlock_key,
             new_key=renewal.unlock_key,
         )
-        if lock is not cluster.lock:
-            check_level(view, LOCK_LEVEL, "locking managers")
         changed = msgspec.structs.replace(cluster, spec=spec, join_secrets=secrets, lock=lock)
-        changed = _with_root(view, changed, wish, crypto, now)
+        changed = with_wish(changed, wish, crypto, now)
         _check_api(view, changed, crypto)
         return with_services(view, PutCluster(record=changed), now)
 
@@ -128,7 +113,6 @@ def _check_api(view: View, changed: Cluster, crypto: Crypto) -> None:
     """Raise SwarmError if the new settings ask for a remote API that cannot be served."""
     if (api := wanted(view, changed)) is None:
         return
-    check_level(view, RIGHTS_LEVEL, "the remote API")
     if api.secret:
         operators_certificate(crypto, api.secret)
     _, port = api.address
@@ -136,12 +120,3 @@ def _check_api(view: View, changed: Cluster, crypto: Crypto) -> None:
         node.member and node.member.address.endswith(f":{port}") for node in view.nodes().values()
     ):
         raise InvalidArgumentError(f"nodes use port {port}: give the API another one, such as 2376")
-
-
-def _with_root(view: View, changed: Cluster, wish: Wish, crypto: Crypto, now: Timestamp) -> Cluster:
-    """Return the new record, with a rotation begun if the update asks for another root."""
-    with_root = with_wish(changed, wish, crypto, now)
-    if with_root is not changed or changed.spec.ca_config.external_cas:
-        check_level(view, ROTATION_LEVEL, _ROTATION_FEATURE)
-        check_nodes(view, ROTATION_LEVEL, _ROTATION_FEATURE)
-    return with_root

@@ -3,9 +3,7 @@
 from collections.abc import Sequence
 
 from swarmd.api.writes import service as decide_service
-from swarmd.api.writes.levels import check_level
 from swarmd.errors import PreconditionError, SwarmError
-from swarmd.model.features import ROUTES_LEVEL
 from swarmd.model.routing.routes import reads_traefik, with_traefik
 from swarmd.ports import Timestamp
 from swarmd.stacks.content import forked
@@ -21,7 +19,6 @@ def with_services(view: View, put: PutCluster, now: Timestamp) -> Sequence[Chang
     changes: list[Change] = [put]
     if reads_traefik(put.record) == reads_traefik(view.cluster):
         return changes
-    check_level(view, ROUTES_LEVEL, "Traefik's labels")
     after = forked(view, changes, now)
     for service in view.services().values():
         spec = view.spec(service)

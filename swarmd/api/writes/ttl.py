@@ -17,11 +17,9 @@ from swarmd.api.writes.expired import (
     list_node_data,
     remove_objects,
 )
-from swarmd.api.writes.levels import check_level
 from swarmd.errors import BadRequestError, ConflictError
 from swarmd.lib.golang import lifetime_text
 from swarmd.model.deployment.stack import Expiry
-from swarmd.model.features import DISK_LEVEL, PREVIEWS_LEVEL
 from swarmd.model.names import dns_name_problem
 from swarmd.model.node import Node
 from swarmd.model.spec import SECOND
@@ -35,7 +33,7 @@ from swarmd.stacks.expiring import (
     make_reason,
     note_mounts,
 )
-from swarmd.store.entry import Change, PutExpiry, level_of
+from swarmd.store.entry import Change, PutExpiry
 from swarmd.store.view import View
 
 _MAX_TTL_DAYS = 3650
@@ -65,7 +63,7 @@ def set_ttl(
         raise BadRequestError(f"give a TTL of at least a second, and at most {_MAX_TTL_DAYS} days")
     if expiry is None:
         _check_new(view, stack, inventory)
-        expiry = Expiry(id=stack, created_at=now if level_of(view.cluster) >= DISK_LEVEL else 0)
+        expiry = Expiry(id=stack, created_at=now)
         expiry = note_mounts(expiry, map(view.spec, view.services().values()))
     check_not_expired(expiry)
     # A node is clean if it was once seen without a volume of this stack's name. Only on clean nodes
@@ -89,7 +87,6 @@ def set_ttl(
 
 
 def _check_new(view: View, stack: str, inventory: Inventory) -> None:
-    check_level(view, PREVIEWS_LEVEL, "stacks that expire")
     if dns_name_problem(stack) or "_" in stack:
         raise BadRequestError(
             "give a stack that expires a name of letters, digits and hyphens: with an underscore, "

@@ -21,7 +21,6 @@ from swarmd.api.writes.transaction import Transaction
 from swarmd.dispatcher.control.restart import may_run
 from swarmd.errors import ConflictError, PreconditionError, SwarmError
 from swarmd.lib.advice import NextStep, chain_steps
-from swarmd.model.features import REDO_LEVEL
 from swarmd.model.ids import RequestID, id_from
 from swarmd.model.names import NAMESPACE_LABEL, short_image
 from swarmd.model.service import Order, Service
@@ -49,7 +48,7 @@ from swarmd.stacks.saves import (
     refuse_held,
     resume_services,
 )
-from swarmd.store.entry import Change, PutOperation, PutService, PutSpec, level_of
+from swarmd.store.entry import Change, PutOperation, PutService, PutSpec
 from swarmd.store.saves import CopyKind, choose_copy, find_data, list_restorable, put_data
 from swarmd.store.view import View
 from swarmd.volumes.lookups import name_of, sharers
@@ -389,7 +388,7 @@ def advance_undo(view: View, stack: str, undo: Undo, now: Timestamp) -> Sequence
         undo = replace(undo, state=UndoState.ABANDONED if has_rolled_forward else UndoState.STUCK)
     elif not undo.restores and not any(_list_live_tasks(view, stack)):
         write.add(list(_forget_later_versions(view, stack, now)))
-        data = _sort_saves(view, data, undo, now)
+        data = _sort_saves(data, undo, now)
         undo = replace(undo, state=UndoState.DONE, set_aside=())
     if not undo.holds_stack:
         write.add(resume_services(write.view, stack, undo))
@@ -397,7 +396,7 @@ def advance_undo(view: View, stack: str, undo: Undo, now: Timestamp) -> Sequence
     return write.changes
 
 
-def _sort_saves(view: View, data: StackData, undo: Undo, now: Timestamp) -> StackData:
+def _sort_saves(data: StackData, undo: Undo, now: Timestamp) -> StackData:
     """Return the stack's record with its saves sorted into those before and after the undo.
 
     The default for the next undo is then the last release up to the restored revision.
@@ -408,8 +407,6 @@ def _sort_saves(view: View, data: StackData, undo: Undo, now: Timestamp) -> Stac
     # Data that an undo has set aside belongs to no release, and must never become the default.
     earlier = [save for save in saves if save.release and save.revision <= undo.revision]
     later = [save for save in saves if save not in earlier]
-    if level_of(view.cluster) < REDO_LEVEL:
-        later = []
     return replace(data, saves=tuple(earlier), undone=tuple(later[-KEPT_SAVES:]))
 
 
@@ -438,12 +435,12 @@ def _note_restores(view: View, undo: Undo) -> Undo:
             if undo.has_switched and restore.has_stopped:
                 # The failed restore may have switched some volumes.  A second attempt would set
                 # aside a mix of both states, so record the home now as having no usable copies.
-                undo = _note_set_aside(view, undo, restore, {})
+                undo = _note_set_aside(undo, restore, {})
         elif restore.phase is Phase.DONE:
             notes = (*undo.notes, *_describe_kept(view, restore), *restore.warnings)
             undo = replace(undo, has_switched=True, notes=notes)
             if old_copies := _find_old_copies(restore):
-                undo = _note_set_aside(view, undo, restore, old_copies)
+                undo = _note_set_aside(undo, restore, old_copies)
         else:
             remaining[key] = run
             undo = replace(undo, has_switched=undo.has_switched or restore.must_finish)
@@ -457,15 +454,13 @@ def _find_old_copies(restore: Operation) -> dict[str, str]:
     return {KEPT_SUFFIX.sub("", name): name for name in restore.kept}
 
 
-def _note_set_aside(
-    view: View, undo: Undo, restore: Operation, old_copies: Mapping[str, str]
-) -> Undo:
+def _note_set_aside(undo: Undo, restore: Operation, old_copies: Mapping[str, str]) -> Undo:
     """Record the data that a restore has set aside.
 
     Only the first attempt counts, because a repetition sets aside what the first has restored.
     """
     is_known = any(home.subject == restore.subject for home in undo.set_aside)
-    if is_known or not restore.source or level_of(view.cluster) < REDO_LEVEL:
+    if is_known or not restore.source:
         return undo
     home = SavedHome(
         service=restore.service,

@@ -15,7 +15,6 @@ from swarmd.dispatcher.control.rollback import judge_rollback
 from swarmd.dispatcher.control.slots import Cleanliness
 from swarmd.dispatcher.control.step import update_config
 from swarmd.dispatcher.control.versions import canary_share, canary_shares
-from swarmd.model.features import ANSWER_CHECK_LEVEL
 from swarmd.model.routing.routes import CANARY_VERDICT
 from swarmd.model.service import (
     AnswerCheck,
@@ -33,7 +32,7 @@ from swarmd.model.spec import FailureAction
 from swarmd.model.task import Task
 from swarmd.ports import Timestamp
 from swarmd.routes.verdict import FEW_REQUESTS, WARM_UP, Verdict, judge, plus
-from swarmd.store.entry import Change, PutSpec, level_of
+from swarmd.store.entry import Change, PutSpec
 from swarmd.store.view import View
 
 
@@ -70,9 +69,6 @@ def weigh(
     old = _add_figures(
         previous_trial.old, [task for task in tasks if task.spec_version not in shares], grown
     )
-    if level_of(view.cluster) < ANSWER_CHECK_LEVEL:
-        new = replace(new, client_errors=0)
-        old = replace(old, client_errors=0)
     is_idle = previous_trial.is_overdue and new.requests == previous_trial.new.requests
     if is_idle and previous_trial.old.requests >= max(FEW_REQUESTS, new.requests):
         # A canary without requests may wait for days.  Stop counting the old tasks' requests, so

@@ -5,9 +5,8 @@ and starts this process when it stops.  After a crash of the daemon, systemd sta
 instead.  The next daemon begins with the same file, so it needs no leader to take over.  The
 standby and the daemon can listen at the same time.
 
-The process ends soon after another daemon has opened gossip's port, which every version does.  An
-older daemon cannot share the resolver's port, and binds it once this process has ended.  The
-process also ends when the swarm's bridges are gone.
+The process ends soon after another daemon has opened gossip's port.  It also ends when the swarm's
+bridges are gone.
 """
 
 import asyncio

@@ -12,13 +12,12 @@ from collections.abc import Iterable, Iterator
 
 import msgspec
 
-from swarmd.model.features import HISTORY_LEVEL
 from swarmd.model.ids import PROPOSED, TaskID
 from swarmd.model.reason import Cause, Reason
 from swarmd.model.task import TaskState, TaskStatus
 from swarmd.ports import Timestamp
 from swarmd.store.apply import change_one
-from swarmd.store.entry import Change, Delete, Kind, PatchTask, PutTask, level_of, reason_of
+from swarmd.store.entry import Change, Delete, Kind, PatchTask, PutTask, reason_of
 from swarmd.store.rows import ROW_OF_PUT, ROWS
 from swarmd.store.tables import Tables
 from swarmd.store.view import View
@@ -39,7 +38,6 @@ class Draft:
         self._deletes: dict[Delete, None] = {}
         self._created: set[TaskID] = set()
         self._reasons: dict[tuple[Kind, str], Reason | None] = {}
-        self._stores_reasons = level_of(state.cluster) >= HISTORY_LEVEL
 
     def add(self, changes: Iterable[Change]) -> int:
         """Apply the changes of a pass to the fork, and return their number."""
@@ -92,8 +90,6 @@ class Draft:
                     changes.append(_with_reason(row.put(record=record), reason))
         changes.extend(self._patches())
         changes.extend(delete for delete in self._deletes if not self._was_never_committed(delete))
-        if not self._stores_reasons:
-            return [_with_reason(change, None) for change in changes]
         return changes
 
     def _patches(self) -> Iterator[Change]:

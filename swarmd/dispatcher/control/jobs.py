@@ -39,7 +39,6 @@ from swarmd.dispatcher.control.slots import (
 )
 from swarmd.dispatcher.control.step import NOTHING, Portion, Step
 from swarmd.dispatcher.control.versions import next_version, untried, with_image_of
-from swarmd.model.features import ATTEMPTS_LEVEL, RESCHEDULED_LEVEL
 from swarmd.model.ids import Version
 from swarmd.model.payload import payload_ids, with_ids
 from swarmd.model.reason import Cause, Reason
@@ -56,7 +55,7 @@ from swarmd.model.settings import time_limit
 from swarmd.model.spec import SECOND, ReplicatedJob, ServiceSpec
 from swarmd.model.task import TaskState
 from swarmd.ports import Timestamp
-from swarmd.store.entry import Change, PatchTask, PutService, PutSpec, PutTask, level_of
+from swarmd.store.entry import Change, PatchTask, PutService, PutSpec, PutTask
 from swarmd.store.view import View
 
 #: A run that was missed, for lack of a leader or because the previous run was active, may start
@@ -101,7 +100,7 @@ def started_run(
         assert template.container_spec is not None, service.id
         template = replace(template, container_spec=replace(template.container_spec, args=args))
         version = Version(next_version(view, service) + len(spec_changes))
-        stored = untried(view, service.id, version, replace(spec, task_template=template))
+        stored = untried(service.id, version, replace(spec, task_template=template))
         stored = with_image_of(view.current(service), stored)
         spec_changes.append(PutSpec(record=stored))
         job = replace(job, spec_version=stored.version)
@@ -140,7 +139,7 @@ def expire(view: View, service: Service, now: Timestamp) -> Step:
     its host.
     """
     limit = time_limit(view.spec(service).labels)
-    if not limit or level_of(view.cluster) < ATTEMPTS_LEVEL:
+    if not limit:
         return NOTHING
     batch = Portion()
     deadlines = []
@@ -263,7 +262,7 @@ def updated_job(
         return next_run(job, now)
     old_schedule = (is_scheduled(old.labels), schedule_of(old.labels))
     new_schedule = (is_scheduled(new.labels), schedule_of(new.labels))
-    if old_schedule != new_schedule and level_of(view.cluster) >= RESCHEDULED_LEVEL:
+    if old_schedule != new_schedule:
         has_not_run = is_before_its_first_run(view, service) and not view.tasks_of(service.id)
         awaits_run = has_not_run and not is_scheduled(new.labels)
         return msgspec.structs.replace(job, rescheduled_at=now, awaits_run=awaits_run)

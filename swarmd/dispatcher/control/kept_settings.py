@@ -19,7 +19,6 @@ from msgspec.structs import replace
 
 from swarmd.dispatcher.control.versions import next_version
 from swarmd.model.deployment.project import ADOPTED_LABEL, is_compose, read_adopted_paths
-from swarmd.model.features import STACK_PROTECTION_LEVEL
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.routing.kept_access import describe_kept_access, restore_access
 from swarmd.model.service import Service, StoredSpec
@@ -43,7 +42,6 @@ from swarmd.model.storage.volumes import (
     UNNAMED,
 )
 from swarmd.model.storage.writers import is_system_path
-from swarmd.store.entry import level_of
 from swarmd.store.view import View
 
 
@@ -83,7 +81,7 @@ def keep_data_settings(
     return specs if protection is None else protect_specs(specs, protection)
 
 
-def restore_version(view: View, service: Service, to: StoredSpec, *, is_manual: bool) -> StoredSpec:
+def restore_version(view: View, service: Service, to: StoredSpec) -> StoredSpec:
     """Return the version that one service gets when it goes back to `to`.
 
     If any setting is kept, the result is a new version, because the nodes already have `to`, and a
@@ -92,15 +90,13 @@ def restore_version(view: View, service: Service, to: StoredSpec, *, is_manual: 
     current = view.spec(service)
     spec = restore_access(current, to.spec)
     if _describe_data_settings(current) != _describe_data_settings(spec):
-        spec = _restore_data_settings(view, service, spec, is_manual=is_manual)
+        spec = _restore_data_settings(view, service, spec)
     if spec == to.spec:
         return to
     return replace(to, version=next_version(view, service), spec=spec)
 
 
-def _restore_data_settings(
-    view: View, service: Service, former: ServiceSpec, *, is_manual: bool
-) -> ServiceSpec:
+def _restore_data_settings(view: View, service: Service, former: ServiceSpec) -> ServiceSpec:
     current = view.spec(service)
     stack = current.labels.get(NAMESPACE_LABEL)
     members = map(view.spec, view.services_in(stack) if stack else ())
@@ -109,12 +105,7 @@ def _restore_data_settings(
     specs[service.name] = _stay_in_home(view, current, former)
     if stack and service.name in protection and NAMESPACE_LABEL not in former.labels:
         specs[service.name] = add_labels(specs[service.name], {NAMESPACE_LABEL: stack})
-    # While an older manager is in the swarm, a stack's deployment ends the protection, but only if
-    # it succeeds.
-    may_have_ended = level_of(view.cluster) < STACK_PROTECTION_LEVEL and not is_compose(current)
-    is_failed_stack = may_have_ended and not is_manual
-    restored = keep_data_settings(specs, [current], None if is_failed_stack else protection)
-    return restored[service.name]
+    return keep_data_settings(specs, [current], protection)[service.name]
 
 
 def keep_project_home(current: ServiceSpec, spec: ServiceSpec) -> ServiceSpec:

@@ -9,10 +9,8 @@ from collections.abc import Iterable
 from msgspec.structs import replace
 
 from swarmd.dispatcher.control.versions import last_good, previous
-from swarmd.model.features import GOOD_VERSIONS_LEVEL
 from swarmd.model.names import registry_of
 from swarmd.model.service import Service
-from swarmd.store.entry import level_of
 from swarmd.store.view import View
 
 
@@ -39,8 +37,7 @@ def with_other_logins(view: View, changed: Service, registry: str) -> Service:
     logins = dict(_list_needed_logins(view, service))
     if changed.registry_auth:
         logins.pop(registry, None)
-    can_store = level_of(view.cluster) >= GOOD_VERSIONS_LEVEL
-    return replace(changed, other_logins=logins) if can_store else changed
+    return replace(changed, other_logins=logins)
 
 
 def _list_needed_logins(view: View, service: Service) -> Iterable[tuple[str, str]]:

@@ -31,7 +31,6 @@ from swarmd.dispatcher.scheduler.readiness import unmet
 from swarmd.dispatcher.scheduler.stateful import held_back, homes, is_placed_by_slot
 from swarmd.dispatcher.scheduler.topology import neighbour_names
 from swarmd.model.containers.container_options import options_of
-from swarmd.model.features import PLACEMENT_LEVEL
 from swarmd.model.ids import NodeID, ServiceID
 from swarmd.model.node import Node
 from swarmd.model.reason import Cause, Reason
@@ -40,7 +39,7 @@ from swarmd.model.service import Service
 from swarmd.model.settings import min_running
 from swarmd.model.task import Task, TaskState
 from swarmd.ports import Timestamp
-from swarmd.store.entry import Change, PatchTask, PutNode, PutTask, level_of
+from swarmd.store.entry import Change, PatchTask, PutNode, PutTask
 from swarmd.store.view import View
 
 #: The maximum number of one service's tasks for which room is made at a time.
@@ -53,7 +52,7 @@ _Cost = tuple[int, int, int]
 
 def preempt(view: View, service: Service, now: Timestamp) -> list[Change]:
     """Make and hold room for the service's tasks that `place` has left pending."""
-    if not priority_of(view, service.id) or level_of(view.cluster) < PLACEMENT_LEVEL:
+    if not priority_of(view, service.id):
         return []
     groups: dict[tuple[int, int, NodeID], list[Task]] = {}
     for task in _list_unschedulable(view, service):

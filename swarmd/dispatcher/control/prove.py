@@ -19,7 +19,6 @@ from swarmd.dispatcher.control.step import NOTHING, Step, earliest, update_confi
 from swarmd.dispatcher.control.versions import last_good, list_failed_releases
 from swarmd.dispatcher.scheduler.readiness import has_completed, is_confirmed
 from swarmd.dispatcher.scheduler.stateful import has_one_writer
-from swarmd.model.features import CANARY_LEVEL, GOOD_VERSIONS_LEVEL
 from swarmd.model.ids import Version
 from swarmd.model.reason import Cause, Reason
 from swarmd.model.sameness import is_equivalent
@@ -29,7 +28,7 @@ from swarmd.model.settings import CANARY
 from swarmd.model.spec import SECOND
 from swarmd.model.task import PortState, Task, TaskState
 from swarmd.ports import Timestamp
-from swarmd.store.entry import PutSpec, level_of
+from swarmd.store.entry import PutSpec
 from swarmd.store.view import View
 
 #: A task that seems to have run this long really has, even if its engine dropped the event of a
@@ -43,7 +42,7 @@ def prove(view: View, service: Service, now: Timestamp) -> Step:
     current = view.current(service)
     if good_version is current and list_failed_releases(view, service):
         return _mark_proven(current, now)  # the service has rolled back from those releases
-    if good_version is current or level_of(view.cluster) < GOOD_VERSIONS_LEVEL:
+    if good_version is current:
         return NOTHING
     if good_version and current.proven_at and is_equivalent(good_version.spec, current.spec):
         # This is a rollback of labels or replicas only, so no task has to prove it.
@@ -72,9 +71,8 @@ def prove_before_canary(view: View, service: Service, now: Timestamp) -> Step:
     It is also promoted if the slot's data bears only one writer, since no canary could start.
     """
     current = view.current(service)
-    if CANARY not in current.spec.labels or current.is_promoted:
-        return NOTHING
-    if level_of(view.cluster) < CANARY_LEVEL or len(view.specs_of(service.id)) == 1:
+    is_first_version = len(view.specs_of(service.id)) == 1
+    if CANARY not in current.spec.labels or current.is_promoted or is_first_version:
         return NOTHING
     cannot_overlap = current.is_untried and has_one_writer(view, service)
     if cannot_overlap and not any(task.running_at for task in current_tasks(view, service)):

@@ -15,7 +15,6 @@ from swarmd.dispatcher.scheduler.port_claims import (
     list_claims,
     may_run_on,
 )
-from swarmd.model.features import AUTH_CALLBACKS_LEVEL
 from swarmd.model.ids import ServiceID
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.networking.devices import GOSSIP_PORT, RELAY_PORT, RESOLVER_PORT
@@ -35,7 +34,6 @@ from swarmd.model.spec import PortConfig, ServiceSpec
 from swarmd.net.addresses import split_address
 from swarmd.ports import Address
 from swarmd.store.encryption import get_encryption, list_paired
-from swarmd.store.entry import level_of
 from swarmd.store.marks import MANAGING
 from swarmd.store.view import PortKey, View
 
@@ -83,8 +81,7 @@ def taken_route(view: View, identity: ServiceID, spec: ServiceSpec) -> str:
     if not (routes := routes_of(spec)):
         return ""
     own_stack = spec.labels.get(NAMESPACE_LABEL, "")
-    allows_callbacks = level_of(view.cluster) >= AUTH_CALLBACKS_LEVEL
-    callbacks = _list_callbacks(view, spec) if allows_callbacks else []
+    callbacks = _list_callbacks(view, spec)
     hosts = {route.host for route in routes if route not in callbacks}
     addresses = {route.address for route in routes if not route.is_vague}
     for other in view.services().values():
@@ -94,7 +91,7 @@ def taken_route(view: View, identity: ServiceID, spec: ServiceSpec) -> str:
         stack = other_spec.labels.get(NAMESPACE_LABEL, "")
         for route in routes_of(other_spec):
             is_foreign = route.host in hosts and stack != own_stack
-            if is_foreign and not (allows_callbacks and _may_share(view, spec, other_spec, route)):
+            if is_foreign and not _may_share(view, spec, other_spec, route):
                 owner = f"stack {stack}" if stack else f"service {other.name}, which is in no stack"
                 return f"host {route.host} belongs to {owner}: remove its routes there first"
             if route.address in addresses and not route.is_vague:

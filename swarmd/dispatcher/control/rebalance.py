@@ -24,7 +24,6 @@ from swarmd.dispatcher.scheduler.readiness import unmet
 from swarmd.dispatcher.scheduler.spread import label
 from swarmd.dispatcher.scheduler.topology import domain, groupings, neighbour_names
 from swarmd.model.containers.container_options import options_of
-from swarmd.model.features import SCALING_LEVEL
 from swarmd.model.ids import NodeID
 from swarmd.model.node import Node
 from swarmd.model.reason import Cause, Reason
@@ -42,7 +41,7 @@ from swarmd.model.settings import (
 from swarmd.model.spec import SECOND, ModeKind, Placement, RestartCondition, ServiceSpec
 from swarmd.model.task import Choice, Task
 from swarmd.ports import Timestamp
-from swarmd.store.entry import PutService, PutTask, level_of
+from swarmd.store.entry import PutService, PutTask
 from swarmd.store.view import View
 
 #: A node gets tasks automatically once it has been ready for this long.
@@ -63,7 +62,7 @@ def rebalance(view: View, service: Service, now: Timestamp) -> Step:
     Committing the move makes the service due again, so the next round can start another.
     """
     max_moves = _max_moves(view, service)
-    if not max_moves or level_of(view.cluster) < SCALING_LEVEL:
+    if not max_moves:
         return NOTHING
     if not obstacle(view, service, now):
         moving_count = len(roster(view, service).slots)
@@ -170,10 +169,7 @@ def _explain_image_volumes(tasks: Iterable[Task]) -> str:
     if True in reports:
         return "it may hold data in a VOLUME of its image"
     if None in reports:
-        return (
-            "an older swarmd did not report whether its tasks have volumes: upgrade all nodes, "
-            "and the tasks of its next update will report it"
-        )
+        return "it is not known whether its tasks have volumes, until its next update replaces them"
     return ""
 
 

@@ -48,7 +48,6 @@ from swarmd.dispatcher.control.step import (
 )
 from swarmd.dispatcher.control.versions import slot_version
 from swarmd.model.containers.container_options import pre_stop_limit
-from swarmd.model.features import ATTEMPTS_LEVEL
 from swarmd.model.ids import NO_NODE, NodeID, ServiceID, TaskID, Version
 from swarmd.model.networking.open_requests import request_limit
 from swarmd.model.node import NodeState
@@ -59,7 +58,7 @@ from swarmd.model.settings import RESTART_MAX_DELAY, is_one_off, value
 from swarmd.model.spec import SECOND, ModeKind, RestartCondition, RestartPolicy, ServiceSpec
 from swarmd.model.task import FAILED_STATES, UNPLACED_STATES, Task, TaskState, TaskStatus, goal
 from swarmd.ports import Timestamp
-from swarmd.store.entry import Change, PatchTask, PutTask, level_of
+from swarmd.store.entry import Change, PatchTask, PutTask
 from swarmd.store.view import View
 
 #: How many restart times a task keeps if the policy sets no limit.  One is enough to show that it
@@ -322,9 +321,8 @@ def _with_attempts(view: View, policy: RestartPolicy, old: Task, task: Task) -> 
     # A server that ran for a while has worked.  A one-shot task has not, however long it ran.
     is_consecutive = view.spec_of(old).runs_to_completion or old.ended_within(UPDATE_MONITOR)
     since = old.tried_since or old.running_at or old.observed_at
-    should_store = is_consecutive and level_of(view.cluster) >= ATTEMPTS_LEVEL
     return msgspec.structs.replace(
-        task, restarts=restarts, tried_since=since if should_store else 0
+        task, restarts=restarts, tried_since=since if is_consecutive else 0
     )
 
 

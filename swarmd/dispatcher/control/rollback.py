@@ -148,7 +148,7 @@ def go_back(
     result is a list with that version, if any, and the service.  Commit the list first.
     """
     changed = rolled_back(view, service, to, now, message=message, is_manual=is_manual)
-    restored = restore_version(view, service, to, is_manual=is_manual)
+    restored = restore_version(view, service, to)
     if restored is to:
         return [], changed
     changed = msgspec.structs.replace(changed, spec_version=restored.version)

@@ -10,14 +10,13 @@ from swarmd.dispatcher.control.step import CHANGE_TASKS, NOTHING, Portion, Step
 from swarmd.dispatcher.scheduler.holders import is_remote
 from swarmd.dispatcher.scheduler.local_volumes import count_replicas, follows_volumes, is_per_slot
 from swarmd.dispatcher.scheduler.stateful import homes
-from swarmd.model.features import SLOT_VOLUMES_LEVEL
 from swarmd.model.reason import Cause, Reason
 from swarmd.model.service import Service
 from swarmd.model.settings import home_label
 from swarmd.model.storage.slot_volumes import SlotVolumes
 from swarmd.model.task import Task
 from swarmd.ports import Timestamp
-from swarmd.store.entry import Change, Delete, Kind, PutSlotVolumes, level_of
+from swarmd.store.entry import Change, Delete, Kind, PutSlotVolumes
 from swarmd.store.homes import is_bound
 from swarmd.store.old_copies import expand_source
 from swarmd.store.view import View
@@ -29,7 +28,7 @@ MAX_REMOVED_SLOTS = 1000
 
 def track_volumes(view: View, service: Service, now: Timestamp) -> Step:
     """Update the records of the service's slots."""
-    if not follows_volumes(view.spec(service)) or level_of(view.cluster) < SLOT_VOLUMES_LEVEL:
+    if not follows_volumes(view.spec(service)):
         return NOTHING
     started = (
         task for task in view.tasks_of(service.id).values() if task.is_wanted and task.running_at

@@ -23,7 +23,6 @@ from swarmd.dispatcher.control.reasons import node_reason
 from swarmd.dispatcher.control.slots import Cleanliness, Slot, alone, key_of, roster
 from swarmd.dispatcher.control.step import CHANGE_TASKS, Portion, Step
 from swarmd.dispatcher.scheduler.constraints import matches
-from swarmd.model.features import SPARED_LEVEL
 from swarmd.model.ids import NodeID
 from swarmd.model.node import Availability, Node, NodeState
 from swarmd.model.reason import Cause, Reason
@@ -32,7 +31,7 @@ from swarmd.model.settings import home_label, is_one_off
 from swarmd.model.storage.volumes import home_slot
 from swarmd.model.task import EXITED, UNREACHABLE, Task, TaskState
 from swarmd.ports import Timestamp
-from swarmd.store.entry import Change, PatchTask, level_of
+from swarmd.store.entry import Change, PatchTask
 from swarmd.store.homes import is_bound
 from swarmd.store.view import View
 
@@ -44,7 +43,7 @@ def is_spared(view: View, service: Service, wanted: Sequence[Task], task: Task) 
     """
     node = view.node(task.node_id)
     spec = view.bound_spec(service)
-    if node is None or not _may_return(node) or level_of(view.cluster) < SPARED_LEVEL:
+    if node is None or not _may_return(node):
         return False
     if task.state is not TaskState.RUNNING or task.status.err == EXITED:
         return False

@@ -58,7 +58,6 @@ from swarmd.dispatcher.scheduler.quota import is_shut_out
 from swarmd.dispatcher.scheduler.readiness import waiting_for, waits
 from swarmd.dispatcher.scheduler.stateful import has_one_writer
 from swarmd.lib.golang import duration_text
-from swarmd.model.features import GOOD_VERSIONS_LEVEL, IMAGES_LEVEL
 from swarmd.model.ids import NO_NODE, TaskID
 from swarmd.model.reason import Cause, Reason
 from swarmd.model.sameness import is_equivalent
@@ -82,7 +81,7 @@ from swarmd.model.settings import (
 from swarmd.model.spec import FailureAction, UpdateOrder
 from swarmd.model.task import UNPLACED_STATES, Task, TaskState
 from swarmd.ports import Timestamp
-from swarmd.store.entry import Change, PatchTask, PutService, PutTask, level_of
+from swarmd.store.entry import Change, PatchTask, PutService, PutTask
 from swarmd.store.saves import is_saving
 from swarmd.store.view import View
 
@@ -99,8 +98,7 @@ def update(view: View, service: Service, now: Timestamp) -> Step:
     if status is None or not status.state.is_under_way:
         if not (work.dirty_count or _needs_watching(view, service, now)):
             return NOTHING
-        may_pull = work.dirty_count > 0 and level_of(view.cluster) >= IMAGES_LEVEL
-        needs_pull = may_pull and needs_pre_pull(view, service)
+        needs_pull = work.dirty_count > 0 and needs_pre_pull(view, service)
         status = UpdateStatus(
             state=UpdateState.UPDATING,
             started_at=now,
@@ -254,7 +252,7 @@ class _Update:
 
     def _with_hold(self, status: UpdateStatus, work: Work) -> UpdateStatus:
         """Return the status with `is_held` and its message brought up to date."""
-        if level_of(self._view.cluster) < GOOD_VERSIONS_LEVEL or self._is_rollback or status.awaits:
+        if self._is_rollback or status.awaits:
             return status
         is_held = self._is_held(work)
         message = (
@@ -280,8 +278,7 @@ class _Update:
             why = f"because the image could not be pulled on {status.pull_error}"
             return self._fail(status, Reason(Cause.PULL_FAILED), why, now)
         failed_wait = next((wait for wait in self._dependency_waits if wait.failure), None)
-        can_store_hold = level_of(self._view.cluster) >= GOOD_VERSIONS_LEVEL
-        if failed_wait and self._is_held(work) and can_store_hold:
+        if failed_wait and self._is_held(work):
             why = f"because {failed_wait.name} {failed_wait.failure}"
             return self._fail(status, Reason(Cause.DEPENDENCY_FAILED, failed_wait.name), why, now)
         return None
@@ -339,7 +336,7 @@ class _Update:
         failure = self._build_failure(status, reason, why)
         if self._config.failure_action is FailureAction.ROLLBACK and not self._is_rollback:
             ruling = judge_rollback(view, service, is_guarded=False)
-            failure = failure and ruling.annotate(failure)
+            failure = ruling.annotate(failure)
             if target := ruling.to:
                 message = f"update rolled back {why}"
                 versions, reverted = go_back(
@@ -371,10 +368,8 @@ class _Update:
         stop_changes = self._stop_unplaced(reason) if is_held and last_good(view, service) else ()
         return Step(changes=(*self._put_status(paused_status, reason), *stop_changes))
 
-    def _build_failure(self, status: UpdateStatus, reason: Reason, why: str) -> Failure | None:
+    def _build_failure(self, status: UpdateStatus, reason: Reason, why: str) -> Failure:
         """Return the failure to store.  A failed rollback's cause is appended to the update's."""
-        if level_of(self._view.cluster) < GOOD_VERSIONS_LEVEL:
-            return None
         failure = Failure(cause=why.removeprefix("because "))
         if reason.cause is Cause.UPDATE_FAILED:
             failure = self._monitor.failure(status.failed_tasks)
@@ -485,11 +480,7 @@ class _Update:
         is_refused = (
             new.state is TaskState.PENDING and new.status.err and not self._dependency_waits
         )
-        if (
-            not is_refused
-            or self._count_stoppable() <= 0
-            or level_of(view.cluster) < GOOD_VERSIONS_LEVEL
-        ):
+        if not is_refused or self._count_stoppable() <= 0:
             return False
         if self._made_room or any(
             may_run(view, task) for task in roster(view, self._service).history

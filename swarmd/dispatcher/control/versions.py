@@ -22,7 +22,6 @@ from swarmd.model.deployment.rollout import (
     CheckMode,
     PullPolicy,
 )
-from swarmd.model.features import CANARY_LEVEL, GOOD_VERSIONS_LEVEL
 from swarmd.model.ids import ID_LENGTH, ServiceID, Version
 from swarmd.model.payload import payload_references
 from swarmd.model.routing.routes import routes_of
@@ -34,7 +33,7 @@ from swarmd.model.storage.binding import bind_spec
 from swarmd.model.storage.migration import find_written_data, is_same_image
 from swarmd.model.task import Task, TaskState
 from swarmd.model.validation.validate import canary_obstacle
-from swarmd.store.entry import Kind, level_of
+from swarmd.store.entry import Kind
 from swarmd.store.rows import ROW_OF
 from swarmd.store.view import View
 
@@ -122,7 +121,7 @@ def _version_canary_share(view: View, service: Service, stored: StoredSpec) -> i
     good = last_good(view, service)
     if good is None or is_same_work(good.spec, stored.spec):
         return None
-    if level_of(view.cluster) < CANARY_LEVEL or canary_obstacle(stored.spec):
+    if canary_obstacle(stored.spec):
         # The label was set before swarmd gave it a meaning.
         return None
     share: int | None = value(stored.spec.labels, CANARY)
@@ -281,12 +280,9 @@ def next_version(view: View, service: Service) -> Version:
     return Version(max(view.specs_of(service.id)) + 1)
 
 
-def untried(view: View, service_id: ServiceID, version: Version, spec: ServiceSpec) -> StoredSpec:
+def untried(service_id: ServiceID, version: Version, spec: ServiceSpec) -> StoredSpec:
     """Create a version that is not proven yet."""
-    can_store = level_of(view.cluster) >= GOOD_VERSIONS_LEVEL
-    return StoredSpec(
-        service_id=service_id, version=version, spec=spec, proven_at=0 if can_store else None
-    )
+    return StoredSpec(service_id=service_id, version=version, spec=spec, proven_at=0)
 
 
 def successor(view: View, service: Service, spec: ServiceSpec) -> StoredSpec:
@@ -295,7 +291,7 @@ def successor(view: View, service: Service, spec: ServiceSpec) -> StoredSpec:
     If it does the same work as the current version, it keeps that version's image.  If it makes the
     same tasks as a proven version, it is proven too.
     """
-    new = untried(view, service.id, next_version(view, service), spec)
+    new = untried(service.id, next_version(view, service), spec)
     for source in (view.current(service), last_good(view, service)):
         if source is not None and is_equivalent(source.spec, spec):
             answers = _inherit_check(source, spec)

@@ -45,7 +45,8 @@ from swarmd.dispatcher.scheduler.topology import Tally
 from swarmd.lib.memo import Memo
 from swarmd.model.containers.container_options import options_of
 from swarmd.model.containers.grants import missing_grants
-from swarmd.model.features import FIRST_LEVEL, LEVEL_0_7, SEGMENTS_LEVEL
+from swarmd.model.containers.private_secrets import PRIVATE_SECRETS_LABEL
+from swarmd.model.features import LEVEL_0_7
 from swarmd.model.ids import NetworkID, NodeID, ServiceID, TaskID
 from swarmd.model.node import Node
 from swarmd.model.scheduling.constraints import Term, placement_excess, spread_keys, topology_terms
@@ -54,7 +55,6 @@ from swarmd.model.spec import Placement, Reservations, ServiceSpec
 from swarmd.model.storage.databases import find_database_volumes
 from swarmd.model.storage.volumes import MIRROR, SHARED_HOME
 from swarmd.model.task import Task
-from swarmd.model.validation.needed_level import feature_level_needed
 from swarmd.store.find import refer_to_node
 from swarmd.store.homes import is_bound
 from swarmd.store.old_copies import find_old_mounts
@@ -116,9 +116,7 @@ def pipeline(view: View, task: Task, *, brings_data: bool = False) -> list[Filte
         None if brings_data else _old_folder_filter(view, task),
         None if brings_data else _server_filter(view, task),
         _ready_filter(view),
-        _feature_filter(
-            view, spec, has_image_volumes=view.bound_spec_of(task).mounts != spec.mounts
-        ),
+        _feature_filter(spec, has_image_volumes=view.bound_spec_of(task).mounts != spec.mounts),
         *_list_volume_filters(view, task),
         _encryption_filter(spec),
         _tunnel_port_filter(view, spec),
@@ -434,19 +432,17 @@ def _ready_filter(view: View) -> Filter:
     )
 
 
-def _feature_filter(view: View, spec: ServiceSpec, *, has_image_volumes: bool) -> Filter | None:
-    """Require the feature level that the spec needs.
+def _feature_filter(spec: ServiceSpec, *, has_image_volumes: bool) -> Filter | None:
+    """Keep a task off the nodes of 0.6 if it needs something that they would ignore.
 
-    Swarm has no such filter.  An older agent would ignore the options that it does not know.
+    Swarm has no such filter.
     """
-    needed = LEVEL_0_7 if has_image_volumes else feature_level_needed(spec)
-    networks = (view.network(config.target) for config in spec.task_template.networks)
-    if any(network and network.more_vnis for network in networks):
-        needed = max(needed, SEGMENTS_LEVEL)
-    if needed == FIRST_LEVEL:
+    container = spec.task_template.container_spec
+    has_private_secrets = container is not None and PRIVATE_SECRETS_LABEL in container.labels
+    if not (has_image_volumes or has_private_secrets):
         return None
     return Filter(
-        passes=lambda candidate: candidate.node.feature_level >= needed,
+        passes=lambda candidate: candidate.node.feature_level >= LEVEL_0_7,
         explain=lambda count: f"swarmd too old on {_format_nodes(count)}",
         tell=lambda candidate: refusals.too_old(candidate.node),
     )

@@ -51,7 +51,7 @@ from swarmd.dispatcher.scheduler.stateful import (
 )
 from swarmd.model.containers.container_options import options_of
 from swarmd.model.deployment.project import COMPOSE
-from swarmd.model.features import CHOICES_LEVEL, LEVEL_0_7, PLACEMENT_LEVEL
+from swarmd.model.features import LEVEL_0_7
 from swarmd.model.ids import NodeID, TaskID, Version
 from swarmd.model.node import Node
 from swarmd.model.reason import Cause, Reason
@@ -247,7 +247,6 @@ class _GroupPlacer:
         self._own_counts = own_counts(view, service.id)
         self._changes: list[Change] = []
         self._next_index = 0
-        self._level = level_of(view.cluster)
 
     def place(self, limit: int) -> list[Change]:
         """Assign nodes to up to `limit` tasks.  If nodes run out, record why on the rest."""
@@ -409,10 +408,8 @@ class _GroupPlacer:
             candidate.usage.active,
         )
 
-    def _describe_choice(self, heap: Sequence[_HeapEntry]) -> Choice | None:
+    def _describe_choice(self, heap: Sequence[_HeapEntry]) -> Choice:
         """Return the ranks of the best node and the runner-up, which are stored with the task."""
-        if self._level < CHOICES_LEVEL:
-            return None
         best_rank, _, _ = heap[0]
         if len(heap) == 1:
             return Choice(candidates=1, rank=_to_stored_rank(best_rank))
@@ -430,7 +427,7 @@ class _GroupPlacer:
             rank=_to_stored_rank(best_rank),
             runner_up=runner_up.node.id,
             runner_up_rank=_to_stored_rank(runner_up_rank),
-            setting=setting if self._level >= PLACEMENT_LEVEL else "",
+            setting=setting,
         )
 
     def _assign(self, target: Candidate, choice: Choice | None) -> None:

@@ -203,8 +203,6 @@ def _describe_path_problem(node: Answered, reach: Reach, broken: AbstractSet[str
 def _advise_lower_mtu(reach: Reach) -> str:
     """Return the advice for a path that carries only small packets of the overlays."""
     largest_bytes = reach.largest_bytes
-    if not largest_bytes:  # An older swarmd does not measure it.
-        return "Lower the card's MTU to the path's."
     encrypted_bytes = largest_bytes - _IPV6_BYTES
     if not reach.tunnel_port:  # or else the measurement includes the tunnel
         encrypted_bytes -= _TUNNEL_BYTES

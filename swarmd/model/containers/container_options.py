@@ -176,20 +176,9 @@ class ContainerOptions:
     docker_socket: str = ""
 
     @property
-    def level(self) -> int:
-        """The feature level that a node needs for these options; 0 if none is set."""
-        levels = (SETTINGS[label].level for label, field in _FIELDS.items() if getattr(self, field))
-        return max(levels, default=0)
-
-    @property
     def hooks(self) -> tuple[Hook, ...]:
         """All hooks: those after the start, then those before the stop."""
         return (*self.post_start, *self.pre_stop)
-
-    @property
-    def changes_isolation(self) -> bool:
-        """Whether its process or IPC namespace, or its runtime, is not the usual one."""
-        return any((self.pid, self.ipc, self.pid_of, self.ipc_of, self.shm_size, self.runtime))
 
     @property
     def joined(self) -> tuple[str, ...]:

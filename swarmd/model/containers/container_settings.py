@@ -9,14 +9,6 @@ from collections.abc import Callable
 from typing import Any
 
 from swarmd.errors import InvalidArgumentError
-from swarmd.model.features import (
-    CONTAINER_OPTIONS_LEVEL,
-    GENERATED_SECRETS_LEVEL,
-    HOOKS_LEVEL,
-    ISOLATION_LEVEL,
-    PROBES_LEVEL,
-    TASK_API_LEVEL,
-)
 from swarmd.model.setting_types import TEXT, Setting, ValueType
 
 NAME_PATTERN = r"[\w.-]+"
@@ -35,15 +27,8 @@ def _pattern_type(pattern: str, advice: str, convert: Callable[[str], Any] = str
     )
 
 
-def _row(
-    name: str,
-    kind: ValueType,
-    text: str,
-    level: int = CONTAINER_OPTIONS_LEVEL,
-    *,
-    has_flag: bool = False,
-) -> Setting:
-    return Setting(f"swarmd.{name}", kind, text, level=level, of="container", has_flag=has_flag)
+def _row(name: str, kind: ValueType, text: str, *, has_flag: bool = False) -> Setting:
+    return Setting(f"swarmd.{name}", kind, text, of="container", has_flag=has_flag)
 
 
 _NAME = _pattern_type(NAME_PATTERN, "a name")
@@ -75,65 +60,56 @@ _ROWS = (
         _pattern_type(r"-1|\d{1,18}", "a number of bytes, or -1", int),
         'Limit of memory plus swap in bytes, or "-1" for unlimited swap',
     ),
-    _row("pid", _pattern_type("host", "host"), 'PID namespace ("host")', ISOLATION_LEVEL),
+    _row("pid", _pattern_type("host", "host"), 'PID namespace ("host")'),
     _row(
         "ipc",
         _pattern_type("host|shareable|none", "host, shareable or none"),
         'IPC namespace ("host", "shareable", "none")',
-        ISOLATION_LEVEL,
     ),
-    _row("pid-of", _NAME, 'Share the PID namespace of this service ("shop_app")', ISOLATION_LEVEL),
+    _row("pid-of", _NAME, 'Share the PID namespace of this service ("shop_app")'),
     _row(
         "ipc-of",
         _NAME,
         'Share the IPC namespace of this service ("shop_app"), which needs swarmd.ipc=shareable',
-        ISOLATION_LEVEL,
     ),
     _row(
         "shm-size",
         _pattern_type(r"\d{1,18}", "a number of bytes", int),
         'Size of /dev/shm in bytes ("268435456")',
-        ISOLATION_LEVEL,
     ),
-    _row("runtime", _NAME, 'Container runtime ("nvidia")', ISOLATION_LEVEL),
+    _row("runtime", _NAME, 'Container runtime ("nvidia")'),
     _row(
         "api",
         _pattern_type("discover|none", "discover or none", lambda text: text == "discover"),
         'Give tasks a read-only API socket for service discovery ("discover", "none")',
-        TASK_API_LEVEL,
         has_flag=True,
     ),
     _row(
         "ready",
         TEXT,
         'Send a task traffic only while this probe passes ("http://:8000/up", "tcp://:5432", "none")',
-        PROBES_LEVEL,
         has_flag=True,
     ),
     _row(
         "live",
         TEXT,
         'Replace a task when this probe fails ("http://:8000/up", "tcp://:5432", "none")',
-        PROBES_LEVEL,
         has_flag=True,
     ),
     _row(
         "post-start",
         TEXT,
         'Commands to run after the start, as JSON: `[{"command": "touch /up", "user": "root"}]`',
-        HOOKS_LEVEL,
     ),
     _row(
         "pre-stop",
         TEXT,
         'Commands to run before the stop, as JSON: `[{"command": "nginx -s quit"}]`',
-        HOOKS_LEVEL,
     ),
     _row(
         "command-secrets",
         _YES_OR_NO,
         'Fill secrets into the entrypoint, command and health check ("yes", "no")',
-        GENERATED_SECRETS_LEVEL,
     ),
     _row(
         "docker-socket",

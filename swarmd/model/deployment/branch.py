@@ -54,8 +54,7 @@ class Commit(Record, frozen=True, kw_only=True):
     revision: int = 0
     failure: str = ""
     #: Whether the commit was not deployed because a person has to approve it first: it would drop
-    #: data, or turn off a safeguard such as a backup.  This field and `fingerprint` are stored only
-    #: once the swarm's feature level has reached `features.PROJECTS_LEVEL`.
+    #: data, or turn off a safeguard such as a backup.
     is_held: bool = False
     #: a hash of the project as this commit deploys it, or of the running project while the commit
     #: is pending
@@ -73,7 +72,7 @@ class FollowedBranch(Record, frozen=True, kw_only=True):
     error: str = ""
     #: why following is suspended; empty if it is not
     suspension: str = ""
-    #: the held commit that a person has approved; from `features.PROJECTS_LEVEL` on
+    #: the held commit that a person has approved
     approved_commit: str = ""
 
 

@@ -48,5 +48,5 @@ class StackFile(Record, frozen=True, kw_only=True):
 
     name: str
     text: str
-    #: set only for a project's first file; from `features.PROJECTS_LEVEL` on
+    #: set only for a project's first file
     inputs: ProjectInputs | None = None

@@ -11,7 +11,6 @@ from enum import StrEnum
 from typing import TYPE_CHECKING
 
 from swarmd.errors import InvalidArgumentError
-from swarmd.model.features import COMPOSE_LEVEL, DOMAIN_NAME_LEVEL
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.setting_types import DURATION, YES_NO, Setting, ValueType
 
@@ -47,13 +46,12 @@ def _parse_domain(label: str, text: str) -> str:
 
 #: Rows of `settings.SETTINGS`.
 SETTINGS = {
-    COMPOSE: Setting(COMPOSE, YES_NO, _COMPOSE_HELP, level=COMPOSE_LEVEL, has_flag=False),
-    START_DEADLINE: Setting(START_DEADLINE, DURATION, _DEADLINE_HELP, level=COMPOSE_LEVEL),
+    COMPOSE: Setting(COMPOSE, YES_NO, _COMPOSE_HELP, has_flag=False),
+    START_DEADLINE: Setting(START_DEADLINE, DURATION, _DEADLINE_HELP),
     DOMAIN_NAME: Setting(
         DOMAIN_NAME,
         ValueType(_parse_domain, pattern=_DOMAIN_PATTERN),
         _DOMAIN_HELP,
-        level=DOMAIN_NAME_LEVEL,
         has_flag=False,
     ),
 }

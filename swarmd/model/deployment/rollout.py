@@ -2,7 +2,6 @@
 
 from enum import StrEnum
 
-from swarmd.model.features import ANSWER_CHECK_LEVEL, ROLLOUT_LEVEL, SAVES_LEVEL
 from swarmd.model.setting_types import DURATION, YES_NO, Setting, one_of
 
 ANSWER_CHECK = "swarmd.answer-check"
@@ -39,40 +38,34 @@ _ROWS = (
         one_of(*CheckMode),
         'If a new version fails far more requests: "report" it, "enforce" the failure action, or "off"',
         default=CheckMode.REPORT.value,
-        level=ANSWER_CHECK_LEVEL,
     ),
     Setting(
         AUTO_ROLLBACK,
         YES_NO,
         "A failure of this service takes a deployment of `swarmd up` back",
-        level=ROLLOUT_LEVEL,
         has_flag=False,
     ),
     Setting(
         HEALTH_WAIT,
         DURATION,
         'A deployment fails if a new task\'s check keeps the service down for this long ("1m")',
-        level=ROLLOUT_LEVEL,
         has_flag=False,
     ),
     Setting(
         PORT_WAIT,
         DURATION,
         'Without a check, wait this long for a new task\'s routed or published TCP port ("1m")',
-        level=ROLLOUT_LEVEL,
     ),
     Setting(
         PULL_POLICY,
         one_of(*PullPolicy),
         'When a node asks the registry for the image ("always", "missing", "never")',
         default=PullPolicy.ALWAYS.value,
-        level=ROLLOUT_LEVEL,
     ),
     Setting(
         SAVE_BEFORE_RELEASE,
         YES_NO,
         "Save the stack's data before an image changes; the default of apps and protected projects",
-        level=SAVES_LEVEL,
         has_flag=False,
     ),
 )

@@ -2,7 +2,7 @@
 
 A stack is the services, networks, secrets and configs that carry its name in a label.  A revision
 stores only the objects that it changed.  The stack at revision N is the newest version of each
-object up to N.  All of these records need `features.STACKS_LEVEL`.
+object up to N.
 """
 
 from enum import StrEnum
@@ -55,8 +55,7 @@ class Atomic(Record, frozen=True, kw_only=True):
     #: the time at which the deployment fails unless it has succeeded; 0 for no deadline
     deadline: Timestamp = 0
     failed_at: Timestamp = 0
-    #: whether the rollback is skipped if a new image may have migrated data; from
-    #: `features.ROLLOUT_LEVEL` on
+    #: whether the rollback is skipped if a new image may have migrated data
     is_guarded: bool = False
     #: the names of the services that were rolled back although the deployment is KEPT
     undone: tuple[str, ...] = ()
@@ -79,15 +78,13 @@ class StackRevision(Record, frozen=True, kw_only=True):
     outcome: str = ""
     #: ids of networks that a rollback removes as soon as their last task has stopped
     retired_networks: tuple[str, ...] = ()
-    #: from `features.DEPLOYMENTS_LEVEL` on
     message: str = ""
     atomic: Atomic | None = None
-    #: a `project.Source`, if the client has named one; from `features.PROJECTS_LEVEL` on
+    #: a `project.Source`, if the client has named one
     source: str = ""
-    #: the warnings that the client got; from the same level on
+    #: the warnings that the client got
     warnings: tuple[str, ...] = ()
-    #: the saved data of the stack's volumes, for a rollback with data (`store.saves`); from
-    #: `features.SAVES_LEVEL` on
+    #: the saved data of the stack's volumes, for a rollback with data (`store.saves`)
     data: StackData | None = None
 
     @property
@@ -151,7 +148,7 @@ class SavedPlan(Record, frozen=True, kw_only=True):
 
 
 class Expiry(Record, frozen=True, kw_only=True):
-    """The TTL of a stack that was created with one.  From `features.PREVIEWS_LEVEL` on."""
+    """The TTL of a stack that was created with one."""
 
     #: the stack's name
     id: str
@@ -169,7 +166,7 @@ class Expiry(Record, frozen=True, kw_only=True):
     shared: tuple[str, ...] = ()
     #: whether the stack could write to a host's path, or to a volume that lacks the stack's name
     has_outside_data: bool = False
-    #: when the stack first got its TTL; 0 before `features.DISK_LEVEL`
+    #: when the stack first got its TTL; 0 if that was before version 0.5
     created_at: Timestamp = 0
 
     @property

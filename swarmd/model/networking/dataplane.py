@@ -68,7 +68,7 @@ class PlaneNode(Record, frozen=True, kw_only=True, gc=False):
     #: its public WireGuard key; empty if it cannot encrypt
     tunnel_key: str = ""
     tunnel_port: int = TUNNEL_PORT
-    #: its TCP port for calls from other nodes; 0 if its swarmd is too old to report it
+    #: its TCP port for calls from other nodes; 0 if it has not reported yet
     port: int = 0
     #: more addresses of its host, from which its own connections may come
     other_addresses: tuple[str, ...] = ()
@@ -152,8 +152,7 @@ class PlaneNetwork(Record, frozen=True, kw_only=True, weakref=True):
     def virtual_ips(self, part: "ServiceNetwork") -> tuple[str, ...]:
         """Return a service's virtual addresses in this network, at most one per family.
 
-        Each node derives the IPv6 address.  If the leader sent it, an older node would answer DNS
-        queries with an address that it does not translate.
+        Each node derives the IPv6 address, which the leader does not send.
         """
         if not part.has_ipv6_vip:
             return part.virtual_ips
@@ -199,8 +198,7 @@ class Backend(Record, frozen=True, kw_only=True, gc=False):
     is_plain: bool = False
     #: for a canary, the percentage of new connections that its service's canaries get together
     canary_share: int | None = None
-    #: the version of its spec, from which routes learn its port; set only in the ingress network,
-    #: and not by a leader of 0.3
+    #: the version of its spec, from which routes learn its port; set only in the ingress network
     version: int = 0
     #: whether it gets connections only if no other backend can, because its node is down although
     #: the host answers

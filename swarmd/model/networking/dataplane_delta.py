@@ -78,8 +78,7 @@ class ServicePart(Record, frozen=True, kw_only=True, tag="s"):
     stack: str = ""
     part: ServiceNetwork | None = None
     ports: tuple[PlanePort, ...] = ()
-    #: the ports that are limited to some addresses; an older node does not see this field, and so
-    #: does not publish them
+    #: the ports that are limited to some addresses
     limited_ports: tuple[PlanePort, ...] = ()
     #: the position of this network among the service's networks
     position: int = 0

@@ -13,7 +13,6 @@ from itertools import islice
 from swarmd.model import settings
 from swarmd.model.base import Record
 from swarmd.model.containers.grants import find_floating_program
-from swarmd.model.features import FLOATING_LEVEL
 from swarmd.model.ids import NodeID
 from swarmd.model.node import Node
 from swarmd.model.routing import routes
@@ -21,8 +20,8 @@ from swarmd.model.routing import routes
 #: The candidates are limited, because the holder advertises itself to each of them.
 MAX_CANDIDATES = 16
 NO_CANDIDATE = (
-    "it is in the network of no node that answers routes and has swarmd 0.4: choose a free address "
-    "there, or let a program move it with `swarmd daemon --allow floating-program=PATH`"
+    "it is in the network of no node that answers routes: choose a free address there, or let a "
+    "program move it with `swarmd daemon --allow floating-program=PATH`"
 )
 
 
@@ -58,9 +57,7 @@ def plan_floating(labels: Mapping[str, str], nodes: Collection[Node]) -> Floatin
     if not (address := settings.value(labels, settings.FLOATING_ADDRESS)):
         return None
     eligible = [
-        node
-        for node in select_proxies(nodes)
-        if node.feature_level >= FLOATING_LEVEL and not node.status.has_left
+        node for node in select_proxies(nodes) if node.description and not node.status.has_left
     ]
     eligible.sort(key=lambda node: (node.meta.created_at, node.id))
     with_program = [node for node in eligible if find_floating_program(node.grants)]

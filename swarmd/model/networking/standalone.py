@@ -11,11 +11,6 @@ from swarmd.model.ids import NetworkID, NodeID, TaskID
 from swarmd.model.network import NetworkSpec
 from swarmd.model.task import Attachment
 
-TOO_OLD = (
-    "an older version of swarmd runs on a manager, and does not support standalone containers in "
-    "swarm networks: upgrade all managers first"
-)
-
 
 class StandaloneContainer(Record, frozen=True, kw_only=True):
     """One container and its attachments."""

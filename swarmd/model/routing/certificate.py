@@ -53,7 +53,7 @@ class Certificate(Record, frozen=True, kw_only=True):
     settings: str = ""
     #: since when no route has needed the certificate
     unused_since: Timestamp = 0
-    #: the TXT records that are not removed yet; from `features.DNS_CHALLENGE_LEVEL` on
+    #: the TXT records that are not removed yet
     challenges: tuple[DnsChallenge, ...] = ()
 
     @property

@@ -7,7 +7,6 @@ import contextlib
 import ipaddress
 import re
 from collections.abc import Mapping
-from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple
 from urllib.parse import urlsplit
 
@@ -16,7 +15,6 @@ from swarmd.errors import InvalidArgumentError
 from swarmd.lib.golang import nanoseconds, size_bytes
 from swarmd.lib.memo import Memo
 from swarmd.lib.sites import is_host, is_path
-from swarmd.model.features import CANARY_LEVEL, ROUTE_OPTIONS_LEVEL, ROUTES_LEVEL
 from swarmd.model.routing import route_options
 from swarmd.model.setting_types import (
     DURATION,
@@ -242,7 +240,6 @@ ROUTE = _define(
     "route",
     ValueType(_parse_routes, "list", ","),
     'Send requests for HOST[/PATH] to a port of the tasks ("shop.example.com/api:8000")',
-    level=ROUTES_LEVEL,
 )
 STRIP_PATH = _define("route-strip-path", YES_NO_OR_BOOLEAN, "Remove the route's path from requests")
 HTTP = _define(
@@ -280,43 +277,39 @@ TIMEOUT = _define(
     "route-timeout", ValueType(_parse_timeout_s), "Time that a task may stay silent", default="60s"
 )
 MAX_BODY = _define("route-max-body", ValueType(_parse_size), 'Largest body of a request ("10M")')
-#: Defines an option that needs a later feature level than routes themselves.
-_define_later_option = partial(_define, level=ROUTE_OPTIONS_LEVEL)
-RESPONSE_HEADER = _define_later_option(
+RESPONSE_HEADER = _define(
     "route-response-header",
     ValueType(route_options.parse_headers, "list", "\n"),
     'Set a header in all answers ("X-Frame-Options: DENY"), or remove it ("Server:")',
 )
-COMPRESS = _define_later_option(
-    "route-compress", YES_NO_OR_BOOLEAN, "Compress answers of text with gzip"
-)
-BALANCE = _define_later_option(
+COMPRESS = _define("route-compress", YES_NO_OR_BOOLEAN, "Compress answers of text with gzip")
+BALANCE = _define(
     "route-balance",
     one_of("round-robin", "least-connections"),
     'Which task gets a request ("round-robin", "least-connections")',
     default="round-robin",
 )
-REDIRECT_FROM = _define_later_option(
+REDIRECT_FROM = _define(
     "route-redirect-from",
     ValueType(_parse_hosts, "list", ","),
     'Redirect this host to that of the first route ("www.example.com")',
 )
-RATE = _define_later_option(
+RATE = _define(
     "route-rate",
     ValueType(route_options.parse_rate),
     'Requests that one client may send to each node ("20/s", "100/m,burst=10")',
 )
-FORWARD_AUTH = _define_later_option(
+FORWARD_AUTH = _define(
     "route-forward-auth",
     ValueType(route_options.parse_auth_address),
     'Ask this service whether a request may pass ("auth:9091/verify", "none")',
 )
-FORWARD_AUTH_HEADERS = _define_later_option(
+FORWARD_AUTH_HEADERS = _define(
     "route-forward-auth-headers",
     ValueType(route_options.parse_header_names, "list", ","),
     "Headers of the auth service's answer that the task gets, instead of the usual ones",
 )
-FORWARD_AUTH_FOR = _define_later_option(
+FORWARD_AUTH_FOR = _define(
     "route-forward-auth-for",
     ValueType(_split_entries, "list", ","),
     'Other stacks that may name this service in --route-forward-auth ("*": all)',
@@ -325,19 +318,16 @@ CANARY_HEADER = _define(
     "canary-header",
     ValueType(_parse_header),
     'A request with this header set to "always" or "never" gets a canary, or none ("X-Canary")',
-    level=CANARY_LEVEL,
 )
 CANARY_PREVIEW = _define(
     "canary-preview",
     ValueType(_parse_preview),
     "A further host for the routes, which leads to the canaries only",
-    level=CANARY_LEVEL,
 )
 CANARY_VERDICT = _define(
     "canary-verdict",
     DURATION,
     'Promote or abort a canary by its errors and answer times, within this time ("5m")',
-    level=CANARY_LEVEL,
 )
 TRUSTED_PROXIES = _define(
     "trusted-proxies",
@@ -346,10 +336,10 @@ TRUSTED_PROXIES = _define(
     "each node at /.swarmd/health",
     of="swarm",
 )
-PROXY_PROTOCOL = _define_later_option(
+PROXY_PROTOCOL = _define(
     "proxy-protocol", YES_NO, "Expect the PROXY protocol from the trusted proxies", of="swarm"
 )
-MAX_HEADER_SIZE = _define_later_option(
+MAX_HEADER_SIZE = _define(
     "max-header-size",
     ValueType(_parse_header_size),
     "Size that the headers of a request or an answer may have on routes",

@@ -77,7 +77,7 @@ class Constraint(msgspec.Struct, frozen=True):
     """One parsed expression, which holds if any of its terms does."""
 
     terms: tuple[Term, ...]
-    #: whether it uses swarmd's operators, which Swarm and older managers would refuse
+    #: whether it uses swarmd's operators, which Swarm would refuse
     is_extended: bool
 
 

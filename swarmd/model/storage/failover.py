@@ -36,7 +36,7 @@ class LostWrites(Record, frozen=True, kw_only=True):
 
 
 class Failover(SlotRecord, frozen=True, kw_only=True):
-    """The state of one slot's fail-over; from `features.FAILOVER_LEVEL` on."""
+    """The state of one slot's fail-over."""
 
     #: the slot's home; it stays the same while the home is down
     node_id: NodeID = NO_NODE
@@ -51,8 +51,7 @@ class Failover(SlotRecord, frozen=True, kw_only=True):
     #: oldest first; they stay until a user accepts their loss, or removes their node
     lost_writes: tuple[LostWrites, ...] = ()
     #: for a home that the leader has not heard from, the time by which it was certainly fenced
-    #: or off, so that it accepted no later write.  This field and the following ones are from
-    #: `RENEWALS_LEVEL` on
+    #: or off, so that it accepted no later write
     served_until: Timestamp = 0
     #: when the managers came back from a full stop, if the home has not been heard from since
     cold_start_at: Timestamp = 0

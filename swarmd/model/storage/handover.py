@@ -65,7 +65,7 @@ class Return(Record, frozen=True, kw_only=True):
 
 
 class Handover(Record, frozen=True, kw_only=True):
-    """The latest take-over or hand-back of a stack; from `features.HANDOVER_LEVEL` on."""
+    """The latest take-over or hand-back of a stack."""
 
     #: the stack's name
     id: str

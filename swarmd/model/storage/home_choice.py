@@ -2,9 +2,9 @@
 
 A group's *home* is the node to which its services are pinned, because their data is there.
 
-The leader calls `choose_homes` for a client's query.  The client calls it itself only in a swarm of
-older managers.  A group gets the one node that has all its data, or no node if it has no data yet.
-In case of doubt it gets a refusal, which the client puts into words.
+The leader calls `choose_homes` for a client's query.  A group gets the one node that has all its
+data, or no node if it has no data yet.  In case of doubt it gets a refusal, which the client puts
+into words.
 
 A home is named after a service, while the data is in volumes, which outlast that name.  So a home
 counts only for the volumes that its deployed services mount, and never decides between two copies.

@@ -98,7 +98,7 @@ class Lease(Record, frozen=True, kw_only=True):
 
     stop_after: int
     kill_after: int
-    #: if set, the kernel cuts the tasks off after `kill_after`; from `FAILOVER_LEVEL` on
+    #: if set, the kernel cuts the tasks off after `kill_after`
     fence_id: str = ""
 
     @property

@@ -15,8 +15,7 @@ from swarmd.ports import Timestamp
 class Loss(SlotRecord, frozen=True, kw_only=True):
     """The loss of a slot's data.
 
-    It lasts until the slot has its data again, or a user accepts the loss.  Such records are written
-    only once the swarm's feature level has reached `features.LOSSES_LEVEL`.
+    It lasts until the slot has its data again, or a user accepts the loss.
     """
 
     #: the hostname of the node that had the data
@@ -36,8 +35,7 @@ class Loss(SlotRecord, frozen=True, kw_only=True):
     is_accepted: bool = False
     #: A home that is down may only be cut off, and may run the slot's task until its lease ends.
     #: This is the cluster time of that end, and a restore on another node waits for it, so that two
-    #: tasks never write at once.  It is 0 unless the last home was down and had a short lease, and
-    #: always 0 below `features.LOSS_FENCES_LEVEL`.
+    #: tasks never write at once.  It is 0 unless the last home was down and had a short lease.
     fenced_at: Timestamp = 0
 
     @property

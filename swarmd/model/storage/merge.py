@@ -30,7 +30,7 @@ MAX_ENTRIES = 50_000
 
 
 class FolderVersion(Record, frozen=True, kw_only=True):
-    """A project's folder at one `up`; from `features.FOLDERS_LEVEL` on."""
+    """A project's folder at one `up`."""
 
     entries: Entries = {}
     #: the version that the volume had at that `up`; `kept` and `forced` apply only when this

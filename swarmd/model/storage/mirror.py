@@ -30,14 +30,14 @@ class MirrorCopy(Record, frozen=True, kw_only=True):
     volume_ids: tuple[str, ...] = ()
     #: those of `volumes` that did not exist yet
     absent: tuple[str, ...] = ()
-    #: the name of its `pool.Snapshot`; from `features.MIRROR_CONFLICTS_LEVEL` on
+    #: the name of its `pool.Snapshot`
     snapshot: str = ""
     #: the value of `Mirror.image_problem` for this node, once it is no longer the target
     image_problem: str = ""
 
 
 class Mirror(SlotRecord, frozen=True, kw_only=True):
-    """The state of one slot's mirror; from `features.MIRROR_LEVEL` on."""
+    """The state of one slot's mirror."""
 
     #: an id that changes when the slot gets another home or other data; earlier copies then no
     #: longer count
@@ -64,10 +64,9 @@ class Mirror(SlotRecord, frozen=True, kw_only=True):
     needs_move: bool = False
     #: why the target lacks an image of the slot's tasks, or is not known to have them yet
     image_problem: str = ""
-    #: whether the home lacks writes that `copy` has; from `features.MIRROR_CONFLICTS_LEVEL` on
+    #: whether the home lacks writes that `copy` has
     has_conflict: bool = False
-    #: for each of `former_targets`, the last snapshot that it is known to have got; from the same
-    #: level on
+    #: for each of `former_targets`, the last snapshot that it is known to have got
     former_snapshots: Labels = NO_LABELS
 
     @property

@@ -5,8 +5,6 @@ operation through its phases, and one node does the work of each phase.  A move,
 fills new volumes, and then gives them the names of the slot's volumes, which is called the
 *switch*.  A database dump is loaded by a temporary *scratch service* that runs on the new volumes.
 The store keeps the latest operation of each kind for each slot.
-
-"From `features.X_LEVEL` on" means that a field is stored only once all managers understand it.
 """
 
 import re
@@ -40,12 +38,10 @@ class Action(StrEnum):
     #: a restore whose result is thrown away
     TRIAL = "trial"
     PRUNE = "prune"
-    #: an import or export moves one volume from or to a client's archive; from
-    #: `features.ARCHIVES_LEVEL` on
+    #: an import or export moves one volume from or to a client's archive
     IMPORT = "import"
     EXPORT = "export"
-    #: a snapshot before a release, kept in the home's *pool* (its btrfs file system for volumes);
-    #: from `features.SAVES_LEVEL` on
+    #: a snapshot before a release, kept in the home's *pool* (its btrfs file system for volumes)
     SNAPSHOT = "snapshot"
 
 
@@ -63,7 +59,7 @@ class Phase(StrEnum):
     LOADING = "loading"
     #: the scratch service stops
     UNLOADING = "unloading"
-    #: the project's services run on a trial's volumes; from `features.PROTECTION_LEVEL` on
+    #: the project's services run on a trial's volumes
     STARTING = "starting"
     STOPPING = "stopping"
     #: the node works while the slot is stopped
@@ -109,21 +105,20 @@ class Backup(Record, frozen=True, kw_only=True):
     size_bytes: int = 0
     #: the names of the volumes that were not empty; this and `empty` have the paths of host folders too
     filled: tuple[str, ...] = ()
-    #: the names of the empty volumes; from `features.FAILOVER_LEVEL` on
+    #: the names of the empty volumes
     empty: tuple[str, ...] = ()
     #: the swarm's `--backup-to` at that time
     location: str = ""
     #: in a slot's last backup, the services that had its volumes before, each with the id of its
-    #: last backup of them; from `features.FORMER_NAMES_LEVEL` on
+    #: last backup of them
     former_names: Labels = NO_LABELS
-    #: whether a live backup has read a snapshot, so that its files are of one instant; from
-    #: `features.MIRROR_LEVEL` on
+    #: whether a live backup has read a snapshot, so that its files are of one instant
     is_snapshot: bool = False
     #: the swarm and epoch that wrote the backup (`volumes.ancestry`); set only in a repository's
     #: listing
     mark: str = ""
     #: set only in the last backup of the swarm's state: when another swarm last saved its state to
-    #: the same repository, if that was in this epoch; from `features.ANCESTRY_LEVEL` on
+    #: the same repository, if that was in this epoch
     twin_at: Timestamp = 0
 
     @property
@@ -138,7 +133,7 @@ class Backup(Record, frozen=True, kw_only=True):
 
 
 class Operation(Record, frozen=True, kw_only=True):
-    """One operation; from `features.OPERATIONS_LEVEL` on."""
+    """One operation."""
 
     action: Action
     #: the service's name, not its id, because the data outlives the service; empty for the swarm's
@@ -191,57 +186,49 @@ class Operation(Record, frozen=True, kw_only=True):
     earlier_problem: str = ""
     #: the services whose tasks all have the slot's home, and stop with it
     sharers: tuple[str, ...] = ()
-    #: what a restore or a trial did not bring back; from `features.DUMP_FILES_LEVEL` on
+    #: what a restore or a trial did not bring back
     warnings: tuple[str, ...] = ()
     #: for an import, whether it may replace a volume that has files
     may_replace: bool = False
     #: for an import or export, whether no service mounts its volume; `service` then need not exist
     is_unmounted: bool = False
-    #: how often it was interrupted and queued again; from `features.OPERATION_RETRIES_LEVEL` on
+    #: how often it was interrupted and queued again
     retries: int = 0
-    #: for a restore, whether the leader has queued it because the home is down; from
-    #: `features.FAILOVER_LEVEL` on
+    #: for a restore, whether the leader has queued it because the home is down
     is_failover: bool = False
     #: whether the home has sent a last snapshot after its tasks were cut off, so that the fail-over
     #: loses nothing
     has_last_round: bool = False
-    #: whether the new volumes are made in the node's pool, if it has one; from
-    #: `features.MIRROR_LEVEL` on
+    #: whether the new volumes are made in the node's pool, if it has one
     is_pooled: bool = False
-    #: whether a move sends snapshots, a backup reads one, or a restore takes the mirror's; from the
-    #: same level on
+    #: whether a move sends snapshots, a backup reads one, or a restore takes the mirror's
     uses_snapshots: bool = False
-    #: the *stamps* (marker files that identify a copy's data) that the source volumes must have;
-    #: from `features.STAMPS_LEVEL` on
+    #: the *stamps* (marker files that identify a copy's data) that the source volumes must have
     source_stamps: tuple[Stamp, ...] = ()
-    #: the stamps that the new volumes get; from the same level on
+    #: the stamps that the new volumes get
     new_stamps: tuple[Stamp, ...] = ()
     #: for a trial, whether it has the phase `STARTING`
     starts_services: bool = False
     #: for a move, whether the slot must leave its source, which is drained or fails the
     #: constraints; it has this meaning from `features.LEVEL_0_7` on
     is_for_drain: bool = False
-    #: for such a move, the nodes on which it has failed, once for each attempt; from the same level on
+    #: for such a move, the nodes on which it has failed, once for each attempt
     failed_nodes: tuple[NodeID, ...] = ()
-    #: for such a move, whether a user has ended it, so that it is not tried again; from the same
-    #: level on
+    #: for such a move, whether a user has ended it, so that it is not tried again
     is_cancelled: bool = False
-    #: for a prune, the part of the repository that it reads first, from 1; 0 before
-    #: `features.REPOSITORY_CHECKS_LEVEL`
+    #: for a prune, the part of the repository that it reads first, from 1; 0 if it reads none
     check_part: int = 0
-    #: for a prune, whether a check has found damage, and no prune has succeeded since; from the
-    #: same level on.  For a restore, whether its `snapshot`, or one of its `old_copies`, is gone
+    #: for a prune, whether a check has found damage, and no prune has succeeded since.  For a
+    #: restore, whether its `snapshot`, or one of its `old_copies`, is gone
     has_found_damage: bool = False
     #: for a prune, whether the slot has no schedule, so that its backups are checked and all of
-    #: them stay; from the same level on
+    #: them stay
     is_check_only: bool = False
-    #: the revision of its stack whose data it saves or restores; from `features.SAVES_LEVEL` on
+    #: the revision of its stack whose data it saves or restores
     revision: int = 0
-    #: for a restore, the `run` of the snapshot that it takes from its node's pool; from the same
-    #: level on
+    #: for a restore, the `run` of the snapshot that it takes from its node's pool
     snapshot: str = ""
-    #: for a restore, the `SavedHome.old_copies` that it takes on its node; from
-    #: `features.REDO_LEVEL` on
+    #: for a restore, the `SavedHome.old_copies` that it takes on its node
     old_copies: Labels = NO_LABELS
     #: for a restore, whether it reads no copy, because a user has given up the data of a home that
     #: is down; from `features.LEVEL_0_7` on

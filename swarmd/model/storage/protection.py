@@ -187,7 +187,7 @@ class Options(_Message, frozen=True, kw_only=True):
     pool_bytes: int | None = None
     #: node → the empty device that is to become its pool
     devices: Mapping[str, str] = {}
-    #: whether the client carries out `Plan.new_homes`, which a client of 0.5 does not know
+    #: whether the client carries out `Plan.new_homes`; a manager of 0.6 requires it
     makes_homes: bool = False
     #: whether the plan is only shown.  The request then fails if the hosts do not answer within
     #: seconds, and the repository is not contacted

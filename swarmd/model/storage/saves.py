@@ -1,4 +1,4 @@
-"""A stack's data as it was before its releases.  From `features.SAVES_LEVEL` on.
+"""A stack's data as it was before its releases.
 
 A *release* is a deployment that changes an image, and so may migrate the data.  A *save* keeps the
 data from just before it.  An *undo* is a rollback that also restores that data.
@@ -39,7 +39,7 @@ class SavedHome(Record, frozen=True, kw_only=True):
     #: for a snapshot, the last backup since the previous release, in case that node is lost
     backup: Backup | None = None
     #: for data that an undo has set aside on `node_id`, volume → the old copy with its files; empty
-    #: once one of them is gone.  From `features.REDO_LEVEL` on
+    #: once one of them is gone
     old_copies: Labels = NO_LABELS
 
     @property
@@ -90,7 +90,7 @@ class Undo(Record, frozen=True, kw_only=True):
     #: the messages that the user gets at the end
     notes: tuple[str, ...] = ()
     problem: str = ""
-    #: the data of revision `former`, until the undo is done; from `features.REDO_LEVEL` on
+    #: the data of revision `former`, until the undo is done
     set_aside: tuple[SavedHome, ...] = ()
 
     @property
@@ -107,8 +107,7 @@ class StackData(Record, frozen=True, kw_only=True):
     pending: Save | None = None
     undo: Undo | None = None
     #: the saves of the revisions that were undone, and the data that the undos have set aside,
-    #: oldest first.  A rollback uses these only if it names their revision.  From
-    #: `features.REDO_LEVEL` on
+    #: oldest first.  A rollback uses these only if it names their revision
     undone: tuple[Save, ...] = ()
 
     @property

@@ -21,7 +21,7 @@ class LeftCopy(Record, frozen=True, kw_only=True):
 
 
 class SlotVolumes(SlotRecord, frozen=True, kw_only=True):
-    """The node on which a slot has run last; from `features.SLOT_VOLUMES_LEVEL` on."""
+    """The node on which a slot has run last."""
 
     #: empty once the slot has a home
     node_id: NodeID = NO_NODE

@@ -52,7 +52,7 @@ class Copy(Record, frozen=True, kw_only=True):
 
 
 class VolumeRecord(Record, frozen=True, kw_only=True):
-    """One kept volume, with its copies on all nodes; from `features.STAMPS_LEVEL` on."""
+    """One kept volume, with its copies on all nodes."""
 
     id: str
     #: other records have the same name if slots on different nodes each have such a volume

@@ -9,7 +9,6 @@ import re
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, NamedTuple, TypeAlias
 
-from swarmd.model.features import DUMP_FILES_LEVEL, FAILOVER_LEVEL, MIRROR_LEVEL, OPERATIONS_LEVEL
 from swarmd.model.setting_types import COMMA_LIST, DURATION, TEXT, Setting
 
 #: The names that the engine accepts for a local volume.
@@ -42,10 +41,10 @@ _FAILOVER_HELP = 'If a slot\'s host dies, go on from a mirror or backup of at mo
 _MIRROR_HELP = 'Copy each slot\'s volumes to a second node at this interval ("10s")'
 #: Rows of `settings.SETTINGS`.
 SETTINGS = {
-    SHARED_HOME: Setting(SHARED_HOME, TEXT, _SHARED_HELP, level=OPERATIONS_LEVEL),
-    DUMP_COVERS: Setting(DUMP_COVERS, COMMA_LIST, _COVERS_HELP, level=DUMP_FILES_LEVEL),
-    FAILOVER_MAX_LOSS: Setting(FAILOVER_MAX_LOSS, DURATION, _FAILOVER_HELP, level=FAILOVER_LEVEL),
-    MIRROR: Setting(MIRROR, DURATION, _MIRROR_HELP, level=MIRROR_LEVEL),
+    SHARED_HOME: Setting(SHARED_HOME, TEXT, _SHARED_HELP),
+    DUMP_COVERS: Setting(DUMP_COVERS, COMMA_LIST, _COVERS_HELP),
+    FAILOVER_MAX_LOSS: Setting(FAILOVER_MAX_LOSS, DURATION, _FAILOVER_HELP),
+    MIRROR: Setting(MIRROR, DURATION, _MIRROR_HELP),
 }
 
 

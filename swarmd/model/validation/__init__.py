@@ -1,4 +1,4 @@
-"""Checks of a spec: errors, limits, warnings and feature levels.
+"""Checks of a spec: errors, limits and warnings.
 
 A spec is checked before it is stored, so nothing is accepted and then ignored.  An update may keep
 what an older version had accepted, so an upgrade does not lock a service.
@@ -9,5 +9,4 @@ Modules:
     route_labels  whether redirects and canary options fit the routes
     spec_size     the limits of a whole spec
     pitfalls      warnings about valid settings that are probably mistakes
-    needed_level  the level that a node needs for a spec
 """

@@ -320,8 +320,8 @@ def _indented(lines: Iterable[str]) -> Iterator[str]:
 def _build_binds(
     table: ProxyTable, ports: Collection[int], folder: str, *, has_ipv6: bool
 ) -> Iterator[str]:
-    # A leader of swarmd 0.3 sends no default certificate.  Without `strict-sni`, HAProxy would then
-    # present some host's certificate to clients that name an unknown host.
+    # Without a default certificate and `strict-sni`, HAProxy would present some host's certificate
+    # to clients that name an unknown host.
     strict = "" if table.default_certificate else " strict-sni"
     for port in ports:
         tls = ""

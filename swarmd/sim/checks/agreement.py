@@ -8,7 +8,6 @@ from typing import Protocol
 import msgspec
 
 from swarmd.dispatcher.control.loop import PRINCIPAL as CONTROL
-from swarmd.model.features import HISTORY_LEVEL
 from swarmd.model.ids import RequestID, Version
 from swarmd.raft.member import RaftDriver
 from swarmd.sim.trace import Trace
@@ -115,7 +114,7 @@ class Agreement:
     def _check_reasons(self, batch: Sequence[Entry]) -> None:
         """Check that every change that control makes has a reason."""
         for entry in batch:
-            if entry.principal == CONTROL and entry.feature_level >= HISTORY_LEVEL:
+            if entry.principal == CONTROL:
                 for change in entry.changes:
                     if reason_of(change) is None:
                         self._violate(f"control made a change without a reason: {change}")

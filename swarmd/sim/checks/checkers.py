@@ -130,7 +130,7 @@ class Checkers:
             self._world.violate(f"{machine.name} was marked down although it had no fault")
 
     def _check_data_labels(self, node: Node) -> None:
-        """Check that a node's labels match its homes and old copies. Older managers see only labels."""
+        """Check that a node's labels match its homes and old copies."""
         shown = read_homes(node.spec.labels), read_old_copies(node.spec.labels)
         if shown != (node.homes, node.old_copies):
             self._world.violate(f"the labels of {node.id} differ from its homes and old copies")

@@ -417,7 +417,7 @@ class MirrorKeeper:
                 failing_since = clock.monotonic()
             elif clock.monotonic() - failing_since > _MAX_FAILING_S:
                 report = replace(report, keeps_failing=True)
-            report = replace(report, age=age, image_problem=images.problem)
+            report = replace(report, age=age)
             is_recorded = False
             with contextlib.suppress(SwarmError):  # the next round reports again
                 answer = await self._ask_leader(methods.REPORT_ROUND, pack(report))

@@ -18,7 +18,6 @@ from swarmd.dispatcher.scheduler.reverted_data import find_mirror_conflict
 from swarmd.dispatcher.scheduler.stateful import doubt
 from swarmd.errors import PreconditionError
 from swarmd.lib.printable import one_line
-from swarmd.model.features import HELD_IMAGES_LEVEL, MIRROR_CONFLICTS_LEVEL, MIRROR_LEVEL
 from swarmd.model.ids import NO_NODE, NodeID, id_from
 from swarmd.model.node import Availability, Node, NodeState, PoolState
 from swarmd.model.service import Service
@@ -29,7 +28,7 @@ from swarmd.model.storage.operation import Action, Operation, Phase, operation_i
 from swarmd.model.storage.pool import VOLUME_ID, parse_snapshot
 from swarmd.peers.pool import address_of
 from swarmd.ports import Timestamp
-from swarmd.store.entry import Change, Delete, Kind, PutMirror, PutOperation, level_of
+from swarmd.store.entry import Change, Delete, Kind, PutMirror, PutOperation
 from swarmd.store.homes import homes_of
 from swarmd.store.losses import find_mirror_node
 from swarmd.store.view import View
@@ -61,8 +60,6 @@ def plan_mirrors(view: View, now: Timestamp, labels: Sequence[str] | None = None
 
     `labels` limits that to the slots with these home labels.
     """
-    if level_of(view.cluster) < MIRROR_LEVEL:
-        return []
     changes: list[Change] = []
     mirrored_labels = set()
     for service, slot, home in select_bound_slots(view, labels):
@@ -282,8 +279,7 @@ def accept_round(view: View, node_id: str, report: Round, now: Timestamp) -> Seq
     mirror = view.mirrors().get(report.id)
     if mirror is None or mirror.run != report.run or mirror.has_conflict:
         return ()
-    knows_conflicts = level_of(view.cluster) >= MIRROR_CONFLICTS_LEVEL
-    if report.has_conflict and node_id == mirror.source and mirror.copy and knows_conflicts:
+    if report.has_conflict and node_id == mirror.source and mirror.copy:
         return [PutMirror(record=replace(_clear_problems(mirror), has_conflict=True))]
     if node_id != mirror.target:
         return ()
@@ -291,9 +287,6 @@ def accept_round(view: View, node_id: str, report: Round, now: Timestamp) -> Seq
     changed = replace(
         mirror, problem=problem, needs_move=report.needs_move, is_refused=report.is_refused
     )
-    target = view.node(mirror.target)
-    if target and target.feature_level < HELD_IMAGES_LEVEL:
-        changed = _set_image_problem(changed, report.image_problem)
     if not problem:
         copy = MirrorCopy(
             node_id=mirror.target,
@@ -301,7 +294,7 @@ def accept_round(view: View, node_id: str, report: Round, now: Timestamp) -> Seq
             volumes=tuple(name for name in mirror.volumes if name in report.volumes),
             absent=tuple(name for name in mirror.volumes if name in report.absent),
             volume_ids=tuple(filter(VOLUME_ID.fullmatch, report.volume_ids[: len(mirror.volumes)])),
-            snapshot=report.snapshot if knows_conflicts and parse_snapshot(report.snapshot) else "",
+            snapshot=report.snapshot if parse_snapshot(report.snapshot) else "",
         )
         changed = _replace_copy(changed, copy)
     elif report.keeps_failing and (successor := _choose_next_target(view, mirror)):
@@ -314,19 +307,14 @@ def accept_images(view: View, node_id: str, report: ImageReport) -> Sequence[Cha
     mirror = view.mirrors().get(report.id)
     if mirror is None or report.problem is None:
         return ()
-    is_level_reached = level_of(view.cluster) >= HELD_IMAGES_LEVEL
     if node_id == mirror.target:
-        changed = _set_image_problem(mirror, report.problem)
-    elif mirror.copy and node_id == mirror.copy.node_id and is_level_reached:
+        changed = replace(mirror, image_problem=_shorten(report.problem))
+    elif mirror.copy and node_id == mirror.copy.node_id:
         copy = replace(mirror.copy, image_problem=_shorten(report.problem))
         changed = replace(mirror, copy=copy)
     else:
         return ()
     return () if changed == mirror else [PutMirror(record=changed)]
-
-
-def _set_image_problem(mirror: Mirror, problem: str) -> Mirror:
-    return replace(mirror, image_problem=_shorten(problem))
 
 
 def _shorten(problem: str) -> str:

@@ -85,7 +85,7 @@ class SnapshotAnswer(Record, frozen=True, kw_only=True):
     size_bytes: int = 0
     #: `name` is the receiver's newest snapshot, and nothing was written since; no stream follows
     is_unchanged: bool = False
-    #: whether the home has checked that its disk was not reverted; always false before 0.6
+    #: whether the home has checked that its disk was not reverted; only a node of 0.6 reads this
     is_checked: bool = False
 
 
@@ -330,10 +330,6 @@ async def _fetch(
             answer = unpack(await connection.receive(), SnapshotAnswer)
             snapshot = _check_answer(source, answer, local_snapshots)
             if not answer.is_unchanged:
-                if local_snapshots and _may_lack_writes(
-                    source, answer, snapshot, local_snapshots[-1]
-                ):
-                    await retention.keep(local_snapshots[-1])
                 await retention.prune(
                     [
                         *local_snapshots[-1:],
@@ -353,16 +349,6 @@ async def _fetch(
     await retention.prune([snapshot])
     ids = await retention.read_ids(snapshot, answer.present)
     return Received(snapshot, (*answer.present, *answer.absent), tuple(ids.values()), answer.absent)
-
-
-def _may_lack_writes(source: Source, answer: SnapshotAnswer, new: Snapshot, last: Snapshot) -> bool:
-    """Return whether a home before 0.6 no longer has this node's last snapshot.
-
-    Such a home cannot tell whether its disk was reverted, so it may lack writes.
-    """
-    if answer.is_checked or source.is_whole:
-        return False
-    return new.lineage == last.lineage and answer.parent != str(last)
 
 
 def _check_answer(source: Source, answer: SnapshotAnswer, known: Sequence[Snapshot]) -> Snapshot:

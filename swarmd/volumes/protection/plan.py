@@ -22,7 +22,7 @@ from swarmd.errors import PreconditionError
 from swarmd.lib.advice import Advice
 from swarmd.lib.golang import size_text
 from swarmd.lib.printable import quote_word
-from swarmd.model.features import LEVEL_0_7, POOL_GROWTH_LEVEL
+from swarmd.model.features import LEVEL_0_7
 from swarmd.model.ids import NodeID
 from swarmd.model.node import Node
 from swarmd.model.settings import BACKUP, home_label
@@ -290,11 +290,8 @@ class Planner:
             room += max(count_available(pool.file.disk) - arriving, 0)
         if room >= needed:
             return ""
-        if node.feature_level < POOL_GROWTH_LEVEL:
-            remedy = "run `sudo swarmd volume pool grow` there, with --size for a file"
-        else:
-            word = quote_word(refer_to_node(self._view, node))
-            remedy = advise_on_room(pool, word, needed + arriving)
+        word = quote_word(refer_to_node(self._view, node))
+        remedy = advise_on_room(pool, word, needed + arriving)
         title = f"the pool in which {name_of(node)} keeps mirrored data"
         if pool.space.free_bytes < SPARE_BYTES:
             return f"{title} is full, so writes to it may fail, and it takes no copies: {remedy}"
@@ -302,10 +299,6 @@ class Planner:
             f"{title} has room for {size_text(room)}, and needs {size_text(needed)} for this data "
             f"and a restore of it: {remedy}"
         )
-
-    def _would_grow(self, node: Node) -> bool:
-        """Return whether a new pool in a file on this node would grow by itself."""
-        return self._options.pool_bytes is None and node.feature_level >= POOL_GROWTH_LEVEL
 
     def _check_new_pool(self, node: Node, needed: int, arriving: int) -> str:
         facts = self._survey.hosts[node.id]
@@ -321,7 +314,7 @@ class Planner:
             needed = max(needed, _GIB, self._options.pool_bytes or 0)
             room = max(facts.disk.free_bytes - MIN_RESERVE_BYTES - arriving, 0)
             remedy = f"free some space, or give it an empty disk with --pool-device {name}=DEVICE"
-            if self._would_grow(node) and room >= needed:
+            if self._options.pool_bytes is None and room >= needed:
                 room = max(count_available(facts.disk) - arriving, 0)
                 reserve = size_text(count_reserve(facts.disk))
                 remedy += f". Only with --pool-size does a pool take of the last {reserve}"
@@ -334,7 +327,7 @@ class Planner:
         data_bytes = self._planned_bytes[node.id]
         if device := self._options.devices.get(node.id):
             return NewPool(node=node.id, hostname=name_of(node), device=device)
-        if self._would_grow(node):
+        if self._options.pool_bytes is None:
             return NewPool(node=node.id, hostname=name_of(node))
         free_bytes = facts.disk.free_bytes
         preferred_size = max(

@@ -118,8 +118,7 @@ def record_switch(view: View, operation: Operation, now: Timestamp) -> Iterator[
     node = view.nodes()[operation.node_id]
     label = home_label(operation.service, operation.slot)
     stamps = {stamp.name: stamp for stamp in operation.new_stamps}
-    # Since the operation began, the swarm may have reached the level for records, or a volume may
-    # have got one.
+    # A volume may have got a record since the operation began.
     for name, stack, existing_record in _list_tracked_volumes(view, operation):
         new_id = id_from("volume", name, operation.run)
         record = existing_record or volume_record.create(

@@ -18,7 +18,6 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from swarmd.errors import PreconditionError, SwarmError
-from swarmd.model.features import TAKE_OVER_LEVEL
 from swarmd.model.ids import NodeID
 from swarmd.model.node import Node
 from swarmd.model.storage.handover import Handover, Site, Step
@@ -118,8 +117,6 @@ class TakeOverCalls:
         identity = self._identity()
         if node.id == identity.node_id:
             return await self.handlers[method](Peer(), payload)
-        if node.feature_level < TAKE_OVER_LEVEL:
-            raise PreconditionError("its swarmd is too old: upgrade it")
         link = await self._peers.to_node(node, identity.advertise_address)
         return await link.call(method, payload, timeout_s=_CALL_TIMEOUT_S)
 

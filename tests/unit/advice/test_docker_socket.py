@@ -77,7 +77,7 @@ def follow_status(site, host, title):
 
 def deploy_as_before(site, host):
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(docker_socket, "DOCKER_SOCKET_LEVEL", 99)
+        patch.setattr(docker_socket, "_choose", lambda *_: "")
         site.user.ok(host, DEPLOY)
 
 
@@ -164,7 +164,7 @@ def test_a_name_that_is_too_long_leaves_the_host_name_to_the_engine(site, host, 
 
 def test_an_older_project_keeps_its_host_name(site, host, hostnames):
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(docker_socket, "DOCKER_SOCKET_LEVEL", 99)
+        patch.setattr(docker_socket, "_choose", lambda *_: "")
         site.user.ok(host, "swarmd up -d -p edge")
     first = find_container(site)
     Path("compose.yaml").write_text(FILE + "    environment: [A=b]\n")

@@ -300,13 +300,6 @@ def test_a_part_or_another_image_is_refused(site: Site, flags: str) -> None:
     assert "the whole project" in site.user.refused(site.swarm.first, f"{TAKE_OVER} {flags}")
 
 
-def test_an_older_node_is_not_asked(blog: Blog, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("swarmd.volumes.take_over.calls.TAKE_OVER_LEVEL", 1000)
-    for command in (TAKE_OVER, "swarmd up"):
-        assert "its swarmd is too old: upgrade it" in blog.user.refused(blog.manager, command)
-    blog.check_is_back()
-
-
 @pytest.fixture
 def _report_volumes(blog: Blog, monkeypatch: pytest.MonkeyPatch) -> None:
     inspect = SimEngine.inspect_container

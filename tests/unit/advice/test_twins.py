@@ -181,15 +181,6 @@ def test_an_older_twin_is_known_by_its_missing_marks(twins: Twins) -> None:
     assert twins.read(twins.new) == ["shared", "new"]
 
 
-def test_an_older_node_is_no_twin(twins: Twins, monkeypatch: pytest.MonkeyPatch) -> None:
-    twins.part()
-    monkeypatch.setattr("swarmd.volumes.orders.ANCESTRY_LEVEL", 99)
-    twins.back_up(twins.new, "new")
-    assert twins.list_writers(twins.new)[-1] == "unknown"
-    twins.user.ok(twins.new, "swarmd volume restore db")
-    assert twins.read(twins.new) == ["shared", "new"]
-
-
 @pytest.mark.parametrize("has_twin", [True, False])
 def test_a_prune_deletes_nothing_that_a_twin_may_need(
     twins: Twins, monkeypatch: pytest.MonkeyPatch, has_twin: bool

@@ -20,7 +20,6 @@ from swarmd.sim.workloads.client import Client
 from swarmd.sim.workloads.data import set_up_backups
 from swarmd.sim.world import Machine
 from swarmd.stacks.content import forked
-from swarmd.store.entry import FEATURE_LEVEL
 from swarmd.store.saves import find_data, list_restorable
 from swarmd.volumes.lookups import homes_of
 from tests.advice import find_commands, terminal
@@ -194,14 +193,6 @@ def test_a_repeated_undo_brings_no_release_back_and_hides_no_rows(blog: Blog) ->
     blog.lose(blog.find_home())
     blog.user.wait(60)
     blog.expect(2, "app:2", "after")
-
-
-def test_beside_an_older_manager_an_undo_stores_nothing_new(blog: Blog, monkeypatch) -> None:
-    monkeypatch.setattr("swarmd.api.writes.undo.REDO_LEVEL", FEATURE_LEVEL + 1)
-    blog.release(2)
-    blog.release(3)
-    assert not find_commands(blog.run(f"{UNDO} -y blog 1"))
-    assert (blog.data.undone, blog.data.undo.set_aside) == ((), ())
 
 
 def test_the_saves_behind_which_an_undo_has_gone_stay(blog: Blog) -> None:

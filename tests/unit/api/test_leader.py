@@ -5,7 +5,7 @@ import asyncio
 import msgspec
 import pytest
 
-from swarmd.api.leader import LEADERLESS_S, ForwardedRequest, ForwardedResponse
+from swarmd.api.leader import LEADERLESS_S
 from swarmd.errors import (
     ErrorCode,
     NoLeaderError,
@@ -93,29 +93,6 @@ async def test_a_long_answer_comes_in_pieces(api: Api, follower: Api) -> None:
     assert isinstance(answer.body, bytes)
     assert len(answer.body) > 400_000
     assert msgspec.json.decode(answer.body)[0]["Spec"]["Name"] == "web"
-
-
-async def test_a_follower_of_an_earlier_version_gets_the_body_by_itself(api: Api) -> None:
-    """It reads none in the head of an answer."""
-    await api.create(service())
-    whole = await api.ask("service_list")
-    asked = ForwardedRequest(
-        name="service_list",
-        request_id=RequestID("r"),
-        method="GET",
-        target="/services",
-        params={},
-        version=(1, 51),
-        query={},
-        headers={},
-        body=b"",
-        principal="",
-        origin="",
-    )
-    old = msgspec.msgpack.encode(msgspec.structs.astuple(asked)[:-1])
-    head, *pieces = [item async for item in api.nouns.forwarder.serve(old)]
-    assert msgspec.msgpack.decode(head, type=ForwardedResponse).body == b""
-    assert b"".join(pieces) == whole.body
 
 
 async def test_logs_flow_through_a_follower(api: Api, follower: Api) -> None:

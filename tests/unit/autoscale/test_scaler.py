@@ -12,7 +12,7 @@ import pytest
 from swarmd.api.writes import service as decide_service
 from swarmd.autoscale.demand import Demand, measured, queried
 from swarmd.autoscale.scaler import Scaler, current_scaling, rescaled, woken
-from swarmd.errors import InvalidArgumentError, PreconditionError
+from swarmd.errors import InvalidArgumentError
 from swarmd.model.scheduling.autoscale import read_policy
 from swarmd.model.service import Scaling
 from swarmd.model.spec import (
@@ -24,7 +24,6 @@ from swarmd.model.spec import (
 )
 from swarmd.model.usage import Current, Load
 from swarmd.model.validation.validate import check_service, normalised
-from swarmd.store.entry import PutCluster
 from tests.unit.autoscale.helpers.scaler import RECORDED
 from tests.unit.dispatcher.cluster import GIB, Cluster, spec
 
@@ -256,24 +255,10 @@ def test_invalid_settings_are_refused_with_a_remedy(settings, message):
         check_service(normalised(auto(**settings)))
 
 
-@pytest.mark.parametrize(
-    ("network", "message"), [("host", "nothing would start"), ("back", "too old for counting")]
-)
-def test_waking_by_name_needs_a_virtual_address_and_current_managers(network, message):
-    cluster = Cluster()
-    old = msgspec.structs.replace(cluster.tables.cluster, feature_level=6)
-    cluster.commit(PutCluster(record=old))
-    wanted = spec(labels=auto(min=0).labels, networks=(NetworkAttachmentConfig(target=network),))
-    with pytest.raises((InvalidArgumentError, PreconditionError), match=message):
-        read_policy(wanted) and cluster.ask(wanted)
-
-
-def test_autoscaling_is_refused_while_a_manager_is_too_old():
-    cluster = Cluster()
-    old = msgspec.structs.replace(cluster.tables.cluster, feature_level=5)
-    cluster.commit(PutCluster(record=old))
-    with pytest.raises(PreconditionError, match="too old for autoscaling"):
-        cluster.ask(auto())
+def test_waking_by_name_needs_a_virtual_address():
+    wanted = spec(labels=auto(min=0).labels, networks=(NetworkAttachmentConfig(target="host"),))
+    with pytest.raises(InvalidArgumentError, match="nothing would start"):
+        read_policy(wanted)
 
 
 @pytest.mark.parametrize("claimed", [Load(cores=1000), Load(tasks=1000)])

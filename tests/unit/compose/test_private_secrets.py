@@ -12,7 +12,6 @@ from swarmd.deploy.project import Project
 from swarmd.engine.version import NEWEST_API
 from swarmd.model.containers.private_secrets import read_private_targets
 from swarmd.model.features import LEVEL_0_7
-from swarmd.model.validation.needed_level import feature_level_needed
 from swarmd.wire.service import decode_spec
 from tests.unit.compose.helpers.labelled_swarm import LabelledSwarm
 from tests.unit.compose.helpers.project_data import container, specs_of
@@ -85,7 +84,7 @@ def test_an_older_node_gets_no_private_secret_and_the_plan_says_so(tmp_path: Pat
     assert get_access(made) == OPEN
     assert "swarmd node upgrade --all" in list_notes(made)
     spec = json.dumps(specs_of(plan(tmp_path, 0o600))["s_a"]).encode()
-    assert feature_level_needed(decode_spec(spec, NEWEST_API)) == LEVEL_0_7
+    assert read_private_targets(decode_spec(spec, NEWEST_API).task_template.container_spec.labels)
 
 
 def test_a_deployed_secret_becomes_private_when_the_tasks_are_replaced(tmp_path: Path) -> None:

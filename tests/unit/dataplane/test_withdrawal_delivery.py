@@ -167,7 +167,7 @@ async def test_a_node_is_told_although_gossip_has_a_malformed_address_for_it() -
 
 
 @in_virtual_time
-async def test_a_notice_has_only_the_fields_that_an_older_node_returns() -> None:
+async def test_a_notice_has_only_the_task_ids() -> None:
     sender, receiver = pair()
     async with beside(receiver.delivery.poll(receiver.apply)):
         await asyncio.sleep(1)

@@ -16,7 +16,6 @@ from swarmd.dispatcher.control.work_queue import WorkQueue
 from swarmd.explain.forecast import next_state
 from swarmd.model.cluster import Cluster as ClusterRecord
 from swarmd.model.cluster import ClusterSpec, JoinSecrets
-from swarmd.model.features import HISTORY_LEVEL
 from swarmd.model.ids import ClusterID, ConfigID, NetworkID, NodeID, RequestID, ServiceID, Version
 from swarmd.model.network import IPAMConfig, Network, NetworkSpec
 from swarmd.model.node import (
@@ -58,7 +57,6 @@ from swarmd.store.entry import (
     PutNode,
     PutService,
     PutSpec,
-    level_of,
     reason_of,
 )
 from swarmd.store.tables import Tables
@@ -201,7 +199,7 @@ class Cluster:
         known = self.tables.id_by_name("service", wanted.name)
         old = self.tables.service(known) if known else None
         identity = old.id if old else ServiceID(f"svc-{wanted.name}")
-        stored = untried(self.tables, identity, Version(1), wanted)
+        stored = untried(identity, Version(1), wanted)
         service = Service(id=identity, name=wanted.name, spec_version=stored.version)
         if old is not None:
             stored = successor(self.tables, old, wanted)
@@ -281,8 +279,7 @@ class Cluster:
 
     def planned(self, plan: Plan) -> None:
         """A round is over."""
-        has_reasons = level_of(self.tables.cluster) >= HISTORY_LEVEL
-        assert [one for one in plan.changes if bool(reason_of(one)) != has_reasons] == []
+        assert [one for one in plan.changes if not reason_of(one)] == []
         self.work_queue.planned(plan)
 
     def agents(self) -> bool:

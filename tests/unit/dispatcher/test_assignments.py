@@ -7,7 +7,6 @@ from swarmd.dispatcher.assignments import AssignmentFeed
 from swarmd.dispatcher.statuses import MOST_TEXT_CHARS, accepted, first_images
 from swarmd.errors import NotPermittedError
 from swarmd.model.assignment import FoundImage, StatusUpdate
-from swarmd.model.features import RUN_TIMES_LEVEL
 from swarmd.model.ids import NodeID, ServiceID, TaskID, Version
 from swarmd.model.login import Login
 from swarmd.model.spec import EndpointSpec, PortConfig
@@ -229,15 +228,11 @@ def test_a_status_holds_no_long_text_in_its_container_or_ports() -> None:
     assert change.status.host_ports == (port,)
 
 
-@pytest.mark.parametrize(
-    ("level", "told", "stored"),
-    [(RUN_TIMES_LEVEL, 5, 5), (RUN_TIMES_LEVEL, -5, 0), (RUN_TIMES_LEVEL - 1, 5, 0)],
-)
-def test_how_long_a_task_ran_is_stored_once_all_managers_know_the_field(level, told, stored):
+@pytest.mark.parametrize(("told", "stored"), [(5, 5), (-5, 0)])
+def test_how_long_a_task_ran_is_stored_unless_it_is_negative(told, stored):
     cluster = Cluster(nodes=1)
     cluster.deploy(spec(1))
     cluster.settle()
-    cluster.tables.cluster = msgspec.structs.replace(cluster.tables.cluster, feature_level=level)
     [task] = cluster.running()
     status = TaskStatus(state=TaskState.FAILED, ran_for=told)
     [change] = accepted(cluster.tables, N1, [StatusUpdate(task_id=task.id, status=status)])

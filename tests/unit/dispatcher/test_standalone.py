@@ -18,8 +18,6 @@ from swarmd.errors import (
     SwarmError,
     UnsupportedError,
 )
-from swarmd.model.cluster import Cluster as ClusterRecord
-from swarmd.model.features import FIRST_LEVEL
 from swarmd.model.ids import NetworkID, TaskID
 from swarmd.model.network import IPAMConfig, Network, NetworkSpec
 from swarmd.model.networking.standalone import (
@@ -33,7 +31,7 @@ from swarmd.model.node import NodeDescription
 from swarmd.model.spec import SECOND
 from swarmd.model.task import Attachment
 from swarmd.store.apply import restore, snapshot
-from swarmd.store.entry import FEATURE_LEVEL, Delete, Kind, PutCluster, PutNetwork
+from swarmd.store.entry import FEATURE_LEVEL, Delete, Kind, PutNetwork
 from tests.unit.dispatcher.cluster import Cluster, spec
 from tests.unit.dispatcher.control.helpers import allocate
 from tests.unit.dispatcher.feed.follower import Follower, plane_of
@@ -77,13 +75,11 @@ def test_a_network_that_was_created_a_moment_ago_gets_its_subnet_first(cluster: 
 
 
 def test_a_node_that_cannot_encrypt_joins_no_encrypted_network(cluster: Cluster) -> None:
-    """A swarmd of before would send the frames in clear text."""
     made = NetworkSpec(name="secret", labels={}, attachable=True, options={"encrypted": ""})
     cluster.commit(PutNetwork(record=Network(id=NetworkID("secret"), spec=made)))
-    for level, words in ((FIRST_LEVEL, "upgrade it"), (FEATURE_LEVEL, "install wireguard-tools")):
-        cluster.change_node("n1", description=NodeDescription(feature_level=level))
-        with pytest.raises(PreconditionError, match=f"cannot join the encrypted network.*{words}"):
-            attach(cluster, "secret")
+    cluster.change_node("n1", description=NodeDescription(feature_level=FEATURE_LEVEL))
+    with pytest.raises(PreconditionError, match=r"cannot join the encrypted.*wireguard-tools"):
+        attach(cluster, "secret")
     can = NodeDescription(feature_level=FEATURE_LEVEL, tunnel_key="k")
     cluster.change_node("n1", description=can)
     assert attach(cluster, "secret").in_network(NetworkID("secret")) is not None
@@ -126,16 +122,6 @@ def test_a_full_network_says_what_to_do(cluster: Cluster) -> None:
         attach(cluster, id=TaskID(f"p{number}"))
     with pytest.raises(PreconditionError, match="no address left: give it a larger subnet"):
         attach(cluster, id=TaskID("last"))
-
-
-def test_attaching_is_refused_while_a_manager_is_too_old(cluster: Cluster) -> None:
-    record = cluster.tables.cluster
-    assert isinstance(record, ClusterRecord)
-    cluster.commit(PutCluster(record=msgspec.structs.replace(record, feature_level=1)))
-    with pytest.raises(PreconditionError, match="upgrade all managers first"):
-        attach(cluster)
-    told = StandaloneContainers(session_id="s", containers=(seen("c", (NET, "10.9.0.5")),))
-    assert list(followed(cluster.tables.view(), N1, told)) == []
 
 
 def test_a_reported_container_takes_over_its_reservation(cluster: Cluster) -> None:

@@ -7,7 +7,6 @@ import pytest
 from swarmd.errors import InvalidArgumentError, ProgramError
 from swarmd.keepalived.config import build_config
 from swarmd.model.containers.grants import parse_grant
-from swarmd.model.features import FLOATING_LEVEL
 from swarmd.model.networking.floating import MAX_CANDIDATES, plan_floating
 from swarmd.model.node import Availability, Node, NodeDescription, NodeSpec, NodeStatus, Role
 from swarmd.model.settings import FLOATING_ADDRESS
@@ -17,12 +16,12 @@ ADDRESS = "10.0.0.200"
 LAN = "10.0.0.0/24"
 
 
-def make_node(address, *subnets, feature_level=FLOATING_LEVEL, **described):
+def make_node(address, *subnets, **described):
     return Node(
         id=address,
         spec=NodeSpec(labels={}, role=Role.WORKER, availability=Availability.ACTIVE),
         status=NodeStatus(addr=address),
-        description=NodeDescription(subnets=subnets, feature_level=feature_level, **described),
+        description=NodeDescription(subnets=subnets, **described),
     )
 
 
@@ -33,7 +32,6 @@ def list_sources(*nodes):
 NODES = {
     "in its network": (make_node("10.0.0.1", LAN, "fd00::/64"), ["10.0.0.1"]),
     "with a route to it": (make_node("10.9.0.1", "10.9.0.0/24", LAN), []),
-    "too old": (make_node("10.0.0.1", LAN, feature_level=FLOATING_LEVEL - 1), []),
     "by a second card": (
         make_node("10.9.0.1", "10.0.0.0/8", LAN, other_addresses=("10.0.0.1",)),
         ["10.0.0.1"],

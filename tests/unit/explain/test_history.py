@@ -7,7 +7,6 @@ import pytest
 
 from swarmd.explain.event_text import REASONS, shown
 from swarmd.explain.history import EventQuery, Objects, rewind, search
-from swarmd.model.features import HISTORY_LEVEL
 from swarmd.model.history import Event
 from swarmd.model.node import Availability, NodeDescription
 from swarmd.model.reason import Cause
@@ -15,7 +14,7 @@ from swarmd.model.spec import RestartCondition
 from swarmd.model.task import TaskState
 from swarmd.store import history
 from swarmd.store.apply import restore, snapshot
-from swarmd.store.entry import Delete, Kind, decode_slice
+from swarmd.store.entry import Delete, Kind
 from swarmd.store.view import View
 from tests.unit.dispatcher.cluster import Cluster, constraints, no_delay, spec
 
@@ -154,15 +153,3 @@ def test_old_specs_expire_without_a_newer_change(cluster: Cluster) -> None:
     cluster.now += history.MAX_AGE + 1
     crash(cluster)
     assert cluster.tables.object_history.chunks() == ()
-
-
-def test_nothing_is_recorded_while_an_older_manager_reads_the_snapshots() -> None:
-    cluster = Cluster(nodes=0, ingress=False)
-    tables = cluster.tables
-    assert tables.cluster is not None
-    tables.cluster = msgspec.structs.replace(tables.cluster, feature_level=HISTORY_LEVEL - 1)
-    cluster.add_node("n1")
-    cluster.deploy(spec(1))
-    _, *slices = snapshot(tables.view())
-    assert all(map(decode_slice, slices))
-    assert events(tables) == []

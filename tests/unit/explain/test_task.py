@@ -6,10 +6,9 @@ import pytest
 from swarmd.cli.commands.explain import task_lines
 from swarmd.errors import NotFoundError
 from swarmd.explain.task import explain_task
-from swarmd.model.features import CHOICES_LEVEL
 from swarmd.model.spec import SECOND, Placement
 from swarmd.model.task import TaskState
-from swarmd.store.entry import PutCluster
+from swarmd.store.entry import PutTask
 from swarmd.store.find import find_named_task
 from tests.unit.dispatcher.cluster import Cluster, constraints, no_delay, spec
 
@@ -78,12 +77,10 @@ def test_a_pending_task_has_each_node_s_refusal_and_a_remedy():
     assert "--label-add disk=ssd" in found.remedy
 
 
-def test_no_choice_is_stored_while_an_older_manager_would_drop_it():
+def test_a_task_that_an_early_version_has_placed_has_no_choice():
     cluster = Cluster()
-    older = msgspec.structs.replace(cluster.tables.cluster, feature_level=CHOICES_LEVEL - 1)
-    cluster.commit(PutCluster(record=older))
     cluster.deploy(spec(1))
-    assert task(cluster).choice is None
+    cluster.commit(PutTask(record=msgspec.structs.replace(task(cluster), choice=None)))
     assert "not recorded" in explained(cluster).placement[0]
 
 

@@ -12,9 +12,7 @@ from swarmd.api.cluster import Call
 from swarmd.api.extensions.log_search import search_logs
 from swarmd.cli.flags import parse
 from swarmd.daemon.lifecycle import init
-from swarmd.model.features import KEPT_LOGS_LEVEL
 from swarmd.model.ids import RequestID
-from swarmd.model.node import Node
 from swarmd.ports import EngineInfo
 from swarmd.sim.fakes.engine import SimEngine
 from swarmd.sim.fakes.engine_state import BROKEN
@@ -102,23 +100,6 @@ def test_only_a_pattern_adds_the_lines_of_a_removed_service_to_a_new_one_of_its_
     assert tasks("--since 1h web") == tasks("--since 1h web.1") == [new]
     assert tasks("--grep broken web") == [old, new]
     assert tasks(old) == [old]
-
-
-def test_an_older_node_gives_the_logs_of_its_present_tasks(
-    shop: Shop, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    shop.ok(CRASH)
-    shop.wait(10)
-    level = property(lambda node: KEPT_LOGS_LEVEL - (node.hostname == "h3"))
-    monkeypatch.setattr(Node, "feature_level", level)
-    ran = shop("service logs --since 1h web")
-    assert (ran.code, hosts(ran.out)) == (0, ["h1", "h2", "h3"])
-    assert ran.err == (
-        "WARNING: node h3 runs an older swarmd, so the logs of its past tasks are missing\n"
-    )
-    ran = shop("service logs --grep broken web")
-    assert (ran.code, hosts(ran.out)) == (1, ["h1", "h2"])
-    assert ran.err.endswith("node h3 runs an older swarmd\n")
 
 
 def test_a_limited_caller_reads_no_other_stack_and_no_former_owner_of_a_name(shop: Shop) -> None:

@@ -9,7 +9,6 @@ from swarmd.model.containers import container_options
 from swarmd.model.containers.container_options import NO_OPTIONS, with_label
 from swarmd.model.settings import SETTINGS
 from swarmd.model.spec import ContainerSpec
-from swarmd.model.validation.needed_level import feature_level_needed
 from swarmd.model.validation.pitfalls import pitfalls
 from tests.unit.dispatcher.cluster import spec as make_spec
 
@@ -22,14 +21,13 @@ def test_each_option_has_a_row_and_a_constant():
 
 
 @pytest.mark.parametrize("setting", ROWS.values(), ids=ROWS)
-def test_the_first_example_of_a_row_is_valid_and_needs_the_rows_level(setting):
+def test_the_first_example_of_a_row_is_valid(setting):
     example = re.search(r"""(["`])(.+?)\1""", setting.help)[2]
     container = ContainerSpec(image="a", labels={setting.label: example})
     spec = make_spec(container_spec=container)
-    assert feature_level_needed(spec) == setting.level
     assert pitfalls(spec) == []
 
 
 @pytest.mark.parametrize("pair", ["privileged=no", "api=none", "ready=none", "pre-stop=[]"])
-def test_an_option_that_is_off_needs_no_level(pair):
-    assert with_label(NO_OPTIONS, *f"swarmd.{pair}".split("=")).level == 0
+def test_an_option_that_is_off_is_no_option(pair):
+    assert with_label(NO_OPTIONS, *f"swarmd.{pair}".split("=")) == NO_OPTIONS

@@ -161,13 +161,3 @@ def test_a_failing_growth_is_reported(blog: Blog, monkeypatch: pytest.MonkeyPatc
         add_rows(blog, 2)
         assert "it has not grown: File too large" in read_status(blog)
     assert "Nothing is wrong" in read_status(blog)
-
-
-def test_an_older_node_gets_a_fixed_size_and_is_not_asked_to_grow(
-    blog: Blog, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    for module in ("volumes.protection.plan", "api.extensions._pools"):
-        monkeypatch.setattr(f"swarmd.{module}.POOL_GROWTH_LEVEL", 1000)
-    assert "h2 (10GiB)" in blog.run(PROTECT)
-    assert not any(host.engine.pool_grows for host in blog.world.machines)
-    assert "sudo swarmd volume pool grow" in blog.run("swarmd volume pool grow h2", 1)

@@ -11,7 +11,6 @@ from msgspec.structs import replace
 from swarmd.api.message import Request
 from swarmd.api.writes._deployments import list_deployment_risks
 from swarmd.client.http import Client
-from swarmd.deploy import protect
 from swarmd.errors import PreconditionError
 from swarmd.model.ids import RequestID
 from swarmd.model.names import NAMESPACE_LABEL
@@ -675,17 +674,6 @@ def test_a_single_replica_with_start_first_is_protected_and_updated_as_before(ho
     specs = list_specs(hosts)
     assert specs["blog_db"].update_config.order is UpdateOrder.STOP_FIRST
     assert specs["blog_web"].update_config.order is UpdateOrder.START_FIRST
-
-
-def test_an_older_client_or_manager_is_refused(stack: Blog, monkeypatch) -> None:
-    blog = stack
-    specs = list_specs(stack)
-    with monkeypatch.context() as patch:
-        patch.setattr(protect, "_encode", protect.msgspec.to_builtins)
-        assert "upgrade it to protect blog" in blog.run(PROTECT, 1)
-    monkeypatch.setattr("swarmd.api.writes.levels.level_of", lambda _: 10)
-    assert "too old" in blog.run(f"{PROTECT} blog", 1)
-    assert list_specs(blog) == specs
 
 
 def test_a_limited_caller_keeps_the_protection_with_a_deployment(one_host: Blog) -> None:

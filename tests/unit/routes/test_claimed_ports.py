@@ -186,17 +186,6 @@ def test_the_commands_name_the_service_that_has_the_port(shop: Shop):
     assert "port 80" not in shop("status").out
 
 
-def test_explain_names_the_proxy_of_an_older_node(shop: Shop, monkeypatch):
-    monkeypatch.setattr(feed, "_find_claimed_ports", lambda _: {})
-    monkeypatch.setattr("swarmd.explain._ports.PORT_CLAIMS_LEVEL", 1000)
-    do(shop, create("edge", f"-p {HTTP} {ON_H1} --replicas 0"), ROUTED)
-    do(shop, "service scale -d edge=1", wait_s=40)
-    explanation = " ".join(shop("service explain edge").out.split())
-    assert "The proxy of the swarm's routes may have that port" in explanation
-    do(shop, explanation.partition("or run `swarmd ")[2].partition("`")[0], wait_s=120)
-    assert list_hosts(shop) == ["h1"]
-
-
 def test_an_upgrade_leaves_the_routes_the_port_of_a_service_without_replicas(shop, monkeypatch):
     with monkeypatch.context() as older_leader:
         older_leader.setattr(feed, "_find_claimed_ports", lambda _: {})

@@ -65,7 +65,6 @@ def read_values(text: str) -> dict[str, str]:
         ({"registryAuthFrom": "spec"}, "OpenAPI-Generator/1.0.0", Origin.UNKNOWN),
         ({"keepSettings": "0"}, "curl/8", Origin.EDIT),
         ({"keepSettings": "1"}, "", Origin.FILES),
-        ({"keepGuards": "1"}, "", Origin.FILES),
     ],
 )
 def test_only_a_known_edit_removes_by_omission(query, agent, origin):

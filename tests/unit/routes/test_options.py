@@ -5,9 +5,7 @@ from ipaddress import ip_address, ip_network
 import pytest
 from msgspec.structs import replace
 
-from swarmd.api.writes.route_options import check_route_options
 from swarmd.ca.crypto import X509Crypto
-from swarmd.errors import PreconditionError
 from swarmd.model.networking.dataplane import DataPlane, PlaneNetwork, PlaneNode
 from swarmd.model.routing.routes import COMPRESS, STRIP_PATH, option
 from swarmd.ports.kernel import Link
@@ -16,8 +14,6 @@ from swarmd.routes.haproxy.build import Lua, describe_unsupported
 from swarmd.routes.messages import Published
 from swarmd.routes.table import all_routes
 from swarmd.routes.trust import find_trusted
-from swarmd.stacks.content import forked
-from swarmd.store.entry import PutNode
 from tests.unit.routes.helpers.swarm import create, do, proxies, routes
 from tests.unit.routes.helpers.traefik import labels as traefik_labels
 from tests.unit.stacks.simulated import Shop, simulated
@@ -60,23 +56,10 @@ def test_a_trusted_network_counts_without_nodes_and_containers():
     assert find_trusted(exact, with_ingress, links) == ("10.2.0.0/16",)
 
 
-@pytest.mark.parametrize(
-    "fields",
-    [
-        {"forward_auth": AUTH},
-        {"rate": RateLimit(1, 1)},
-        {"response_headers": (("a", "b"),)},
-        {"request_headers": (("a", "b"),)},
-        {"is_tls": True},
-        {"redirect_to": "b.test"},
-    ],
-)
-def test_a_node_that_would_ignore_an_option_gets_the_route_closed(fields: dict):
-    new = replace(WEB, **fields)
-    published = Published(table=ProxyTable(routes=(WEB, new, replace(new, is_closed=True))))
-    sent = published.close_for_old_nodes()
-    assert [route.is_closed for route in sent.table.routes] == [False, True, True]
-    assert sent.reopen() == published
+def test_a_node_opens_the_routes_that_a_leader_of_0_6_sends_as_closed():
+    closed = replace(WEB, is_closed=True)
+    sent = Published(table=ProxyTable(routes=(WEB, closed, closed)), gated=(1,))
+    assert sent.reopen() == Published(table=ProxyTable(routes=(WEB, WEB, closed)))
 
 
 @pytest.mark.parametrize("label", [COMPRESS, STRIP_PATH])
@@ -91,20 +74,6 @@ def test_a_build_without_lua_refuses_only_the_routes_that_need_it():
         assert "install HAProxy 2.6 or later with Lua" in describe_unsupported([route], Lua.NONE)
         assert describe_unsupported([route], Lua.ACTIONS) == ""
     assert describe_unsupported([WEB, limited], Lua.NONE) == ""
-
-
-@pytest.mark.slow
-def test_a_new_option_is_refused_or_reported_while_a_node_is_too_old(shop: Shop):
-    do(shop, create("a", "--route a.test:80 --route-rate 1/s"), create("b", "--route b.test:80"))
-    node = next(iter(shop.view.nodes().values()))
-    old = replace(node, description=replace(node.description, feature_level=8))
-    view = forked(shop.view, [PutNode(record=old)], 0)
-    for labels in ({"swarmd.route-rate": "1/s"}, {"swarmd.route-protocol": "https"}):
-        with pytest.raises(PreconditionError, match=node.hostname):
-            check_route_options(view, {}, labels)
-        check_route_options(view, labels, labels)
-    entries = all_routes(view, X509Crypto()).entries
-    assert ["upgrade them" in entry.problem for entry in entries] == [True, False]
 
 
 @pytest.mark.slow

@@ -1,16 +1,13 @@
 """Revisions of stacks: which changes make one, what it keeps, and rollback."""
 
 import pytest
-from msgspec.structs import replace
 
 from swarmd.api.writes.cleanup import REMOVED_FOR, cleanup
-from swarmd.model.features import STACKS_LEVEL
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.sim.fakes.engine_state import BROKEN
 from swarmd.stacks.content import forked
 from swarmd.stacks.recording import KEPT
 from swarmd.store.apply import restore, snapshot
-from swarmd.store.entry import PutCluster
 from tests.unit.api.fake_cluster import Api, FakeCluster, service
 from tests.unit.stacks.simulated import Shop
 
@@ -180,18 +177,14 @@ def test_bad_arguments(shop: Shop, line: str, error: str) -> None:
     assert error in ran.err
 
 
-async def test_a_stack_gets_revisions_only_after_the_last_manager_is_upgraded() -> None:
+async def test_a_stack_from_before_revisions_gets_its_first_with_the_next_write() -> None:
     cluster = FakeCluster()
     await cluster.found()
     api = Api(cluster)
-    upgraded = cluster.tables.cluster
-    assert upgraded is not None
-    await cluster.commit(PutCluster(record=replace(upgraded, feature_level=STACKS_LEVEL - 1)))
-    await api.create(service("old", Labels={NAMESPACE_LABEL: "shop"}))
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("swarmd.stacks.recording.touched_stacks", lambda *_: [])
+        await api.create(service("old", Labels={NAMESPACE_LABEL: "shop"}))
     assert not cluster.tables.stacks()
-    for name in ("stack_history", "stack_plan"):
-        assert "too old" in (await api.refused(name, id="shop", body={"Seed": "x"}))[1]
-    await cluster.commit(PutCluster(record=upgraded))
     await api.create(service("new", Labels={NAMESPACE_LABEL: "shop"}))
     await api.get("stack_rollback", "shop")
     assert [one.name for one in cluster.tables.services().values()] == ["old"]

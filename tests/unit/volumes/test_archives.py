@@ -4,15 +4,11 @@ import asyncio
 import contextlib
 
 import pytest
-from msgspec.structs import replace
 
-from swarmd.errors import PreconditionError, SwarmError
-from swarmd.model.features import ARCHIVES_LEVEL
-from swarmd.model.storage.operation import Action, Operation, Phase
+from swarmd.errors import SwarmError
+from swarmd.model.storage.operation import Operation, Phase
 from swarmd.sim.checks.history import UnansweredError
 from swarmd.sim.workloads.data import download_archive, list_imported_writes, upload_archive
-from swarmd.store.tables import Tables
-from swarmd.volumes.requests import Request, requested
 from tests.unit.volumes.scene import Scene
 
 pytestmark = pytest.mark.slow
@@ -136,11 +132,5 @@ def test_a_request_that_could_not_work_is_refused() -> None:
         ):
             with pytest.raises(SwarmError, match=text):
                 await scene.ask("import", **more)
-        view = Tables.of(scene.view)
-        node = scene.view.nodes()[scene.home.node_id]
-        description = replace(node.description, feature_level=ARCHIVES_LEVEL - 1)
-        view.put_node(replace(node, description=description))
-        with pytest.raises(PreconditionError, match="h2 runs an older swarmd"):
-            requested(view, Request(action=Action.EXPORT, slot="db"), "run", view.time)
 
     scene.play(story)

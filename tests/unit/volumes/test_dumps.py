@@ -8,7 +8,6 @@ import pytest
 from swarmd.api.docker._copy_warnings import _list_sharers_gaps
 from swarmd.errors import SwarmError
 from swarmd.model import settings
-from swarmd.model.features import DUMP_FILES_LEVEL
 from swarmd.model.storage.operation import Phase
 from swarmd.model.storage.volumes import DUMP_COVERS
 from swarmd.ports.volumes import Snapshot
@@ -158,24 +157,6 @@ def test_retention_counts_and_deletes_only_whole_backups(monkeypatch: pytest.Mon
 
     monkeypatch.setattr(SimArchive, "prune", keep_last)
     scene.play(story)
-
-
-def test_an_older_node_is_named_if_there_is_more_than_the_dump(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    monkeypatch.setattr("swarmd.volumes.requests.DUMP_FILES_LEVEL", DUMP_FILES_LEVEL + 100)
-    scene = Scene()
-
-    async def story() -> None:
-        assert (await scene.outcome("restore", **await scene.backed_up())).phase is Phase.DONE
-        await deploy(scene, DUMPS | {DUMP_COVERS: "/rows"}, "rows")
-        backup = await run(scene, "backup", Phase.FAILED)
-        assert backup.problem.startswith(f"the dump is saved, but {scene.other.name} runs an older")
-        for action in ("trial", "restore"):
-            with pytest.raises(SwarmError, match="not the files of volume photos: upgrade it"):
-                await run(scene, action)
-
-    scene.play(story, DUMPS)
 
 
 def test_what_cannot_be_saved_is_named_and_the_rest_is_saved() -> None:

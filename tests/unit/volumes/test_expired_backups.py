@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from swarmd.api.writes import ttl
-from swarmd.model.features import DISK_LEVEL
+from swarmd.model.deployment.stack import Expiry
 from swarmd.model.spec import SECOND
 from swarmd.ports.volumes import Snapshot
 from swarmd.sim.workloads.client import Client
@@ -90,9 +90,9 @@ def test_a_service_outside_the_stack_keeps_its_backups(shop: Shop) -> None:  # n
     assert [len(list_snapshots(shop, name)) for name in ("shop_db", "shop_ledger")] == [0, 1]
 
 
-def test_a_preview_from_a_mixed_swarm_keeps_its_backups(shop: Shop, monkeypatch) -> None:  # noqa: F811
+def test_a_preview_without_its_time_of_creation_keeps_its_backups(shop: Shop, monkeypatch) -> None:  # noqa: F811
     with monkeypatch.context() as patch:
-        patch.setattr(ttl, "level_of", lambda _cluster: DISK_LEVEL - 1)
+        patch.setattr(ttl, "Expiry", lambda **fields: Expiry(id=fields["id"]))
         saved = back_up(shop, "--ttl 1h")
     shop.ok("stack ttl shop 1s")
     shop.wait(40)

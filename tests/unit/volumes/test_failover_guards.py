@@ -9,7 +9,6 @@ from collections.abc import Callable, Iterator
 import pytest
 from msgspec.structs import replace
 
-from swarmd.model.features import FAILOVER_LEVEL
 from swarmd.model.node import Availability, Node
 from swarmd.model.service import Order
 from swarmd.model.spec import SECOND, Mount, NetworkAttachmentConfig
@@ -137,9 +136,6 @@ OBSTACLES: dict[str, tuple[Callable[[Facts], None], str]] = {
 EXCLUSIONS: dict[str, Callable[[Facts], None]] = {
     "two homes": lambda f: f.change_node(f.other, "spec", labels={HOME: "yes"}),
     "a drained home": lambda f: f.change_node(f.home, "spec", availability=Availability.DRAIN),
-    "an older home": lambda f: f.change_node(
-        f.home, "description", feature_level=FAILOVER_LEVEL - 1
-    ),
     "a lease that has not ended": lambda f: setattr(f, "now", f.home.status.since + 30 * SECOND),
 }
 

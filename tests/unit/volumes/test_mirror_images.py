@@ -2,9 +2,8 @@
 
 import pytest
 
-from swarmd.errors import EngineError, UnsupportedError
+from swarmd.errors import EngineError
 from swarmd.images.holding import LEASE_S
-from swarmd.volumes.loop import Operations
 from swarmd.volumes.messages import ImageReport
 from swarmd.volumes.mirrors.plan import accept_images
 from tests.unit.volumes.helpers.mirrors import MirrorStory, given
@@ -139,21 +138,3 @@ def test_only_the_target_speaks_for_the_images(story: MirrorStory) -> None:
     assert not accept_images(view, story.home.node_id, report)
     assert not accept_images(view, story.other.node_id, ImageReport(id=story.mirror.id))
     assert accept_images(view, story.other.node_id, report)
-
-
-@pytest.fixture
-def _older_leader(monkeypatch: pytest.MonkeyPatch) -> None:
-    async def refuse(*_: object) -> bytes:
-        raise UnsupportedError("unknown method")
-
-    monkeypatch.setattr(Operations, "report_images", refuse)
-    monkeypatch.setattr("swarmd.volumes.mirrors.plan.HELD_IMAGES_LEVEL", 1000)
-
-
-@pytest.mark.usefixtures("_older_leader")
-def test_an_older_leader_names_the_images_and_hears_of_them_in_rounds(story: MirrorStory) -> None:
-    await_images(story)
-    story.other.engine.pulling = "refuses"
-    story.other.engine.prune_images(with_containers=True)
-    story.user.wait(25)
-    assert "could not be fetched" in story.mirror.image_problem

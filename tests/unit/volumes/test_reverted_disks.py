@@ -10,7 +10,6 @@ from swarmd.model.storage.operation import Phase
 from swarmd.model.storage.pool import PARTIAL_SUFFIX
 from swarmd.sim.fakes.engine_state import POOL_PATH
 from swarmd.sim.world import Machine
-from swarmd.volumes.mirrors import keeper, streams
 from tests.advice import find_commands
 from tests.unit.volumes.helpers.mirrors import LABELS, MirrorStory, given
 from tests.unit.volumes.helpers.mirrors import story as story
@@ -191,25 +190,6 @@ def test_a_backup_that_is_restored_ends_the_conflict_too(story: MirrorStory) -> 
     lose_a_row(story, story.home)()
     story.user.wait(30)
     story.run("swarmd volume restore db.1")
-    check_calm(story)
-    assert ["paid" in rows for rows in story.read_old_copies(story.other)] == [True]
-
-
-@pytest.fixture
-def _older_home(monkeypatch: pytest.MonkeyPatch) -> None:
-    async def find_none(*_args) -> str:
-        return ""
-
-    sender = streams.SnapshotSender
-    monkeypatch.setattr(keeper, "SnapshotSender", lambda ports, work, _: sender(ports, work))
-    monkeypatch.setattr(keeper.RevertCheck, "find_conflict", find_none)
-
-
-@pytest.mark.usefixtures("_older_home")
-def test_the_mirror_of_an_older_home_keeps_an_old_copy(story: MirrorStory) -> None:
-    revert = lose_a_row(story, story.home)
-    assert not story.read_old_copies(story.other)
-    revert()
     check_calm(story)
     assert ["paid" in rows for rows in story.read_old_copies(story.other)] == [True]
 

@@ -2,7 +2,6 @@
 
 import pytest
 
-from swarmd.dispatcher._slow_stops import SlowStops
 from swarmd.sim.fakes.engine import SimEngine
 from swarmd.volumes import departure
 from tests.unit.volumes.helpers.mirrors import story as story
@@ -11,7 +10,7 @@ from tests.unit.volumes.story import UPDATE
 pytestmark = pytest.mark.slow
 
 
-@pytest.mark.parametrize("trouble", ["none", "older leader", "cut off"])
+@pytest.mark.parametrize("trouble", ["none", "cut off"])
 def test_a_vacated_home_keeps_its_lease_for_a_slow_stop_only_while_it_is_up(
     story, monkeypatch, trouble
 ) -> None:
@@ -28,15 +27,13 @@ def test_a_vacated_home_keeps_its_lease_for_a_slow_stop_only_while_it_is_up(
     story.user.wait(10)
     monkeypatch.setattr(SimEngine, "kill_container", ignore_stop_signal)
     monkeypatch.setattr(departure, "_find_quick_move", lambda *_: None)
-    if trouble == "older leader":
-        monkeypatch.setattr(SlowStops, "hold", lambda *_, **__: False)
     began = story.world.loop.now
     while story.home in story.scene.hosts():
         story.complete(story.home.daemon.vacate(is_engine_only=False))
         if trouble == "cut off" and story.world.loop.now - began > 50:
             story.scene.cut_off(story.home)
     (stop, stopped_at), (_, killed_at) = signals[:2]
-    shortest, longest = {"none": (180, 182), "older leader": (1, 40), "cut off": (51, 90)}[trouble]
+    shortest, longest = {"none": (180, 182), "cut off": (51, 90)}[trouble]
     assert (stop, shortest <= killed_at - stopped_at <= longest) == ("SIGTERM", True), signals
     if trouble == "cut off":
         story.check_runs_on(story.other)

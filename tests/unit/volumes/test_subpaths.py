@@ -184,19 +184,6 @@ def test_the_dump_of_an_unknown_database_is_restored_once_the_label_names_its_pa
     scene.play(story)
 
 
-def test_an_older_node_saves_such_a_dump_but_does_not_load_it(monkeypatch) -> None:
-    monkeypatch.setattr("swarmd.volumes.requests.DUMPED_PARTS_LEVEL", 1000)
-    scene = Scene()
-
-    async def story() -> None:
-        await deploy(scene, DUMPS | {DUMP_COVERS: "/rows"}, [PART], [WHOLE])
-        await run(scene, "backup")
-        with pytest.raises(SwarmError, match="into a part of volume data: upgrade it"):
-            await run(scene, "restore")
-
-    scene.play(story)
-
-
 def test_a_part_is_emptied_without_following_a_link(tmp_path: Path) -> None:
     top = tmp_path / "_data"
     files = {"db/a/b": "1", "db/out": "->../photos", "photos/one": "1", "app.db": SQLITE}

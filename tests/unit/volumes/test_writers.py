@@ -208,18 +208,6 @@ def test_a_labelled_sidecar_may_write(user: Terminal) -> None:
     assert "Nothing is wrong" in user.ok(user.swarm.first, "swarmd status")
 
 
-def test_up_refuses_any_user_of_the_volume_on_an_older_node(
-    user: Terminal, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr("swarmd.volumes.report.WRITERS_LEVEL", 1000)
-    start_foreign(user, {})
-    text = user.refused(user.swarm.first, UP)
-    assert "on h2: docker stop blog-db-1" in text
-    follow_on_engines(user, text)
-    user.ok(user.swarm.first, UP)
-    assert list_running(user) == {"blog_db"}
-
-
 @pytest.mark.slow
 def test_a_stopped_container_is_removed_before_its_volume(user: Terminal) -> None:
     manager = user.swarm.first

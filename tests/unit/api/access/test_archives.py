@@ -1,10 +1,7 @@
 """A token imports and exports only what a service of its stack could mount."""
 
 import pytest
-from msgspec.structs import replace
 
-from swarmd.model.features import ARCHIVES_LEVEL
-from swarmd.store.entry import PutNode
 from tests.unit.api.access.parts import Client
 
 CREATE = "POST /swarmd/operations"
@@ -14,9 +11,6 @@ CREATE = "POST /swarmd/operations"
 async def test_only_own_and_granted_volumes_on_workers_are_copied(
     root: Client, action: str
 ) -> None:
-    for node in root.api.cluster.view().nodes().values():
-        description = replace(node.description, feature_level=ARCHIVES_LEVEL)
-        await root.api.cluster.commit(PutNode(record=replace(node, description=description)))
     shop = root.of()
     new = {
         "Action": action,

@@ -6,7 +6,7 @@ from msgspec.structs import replace
 from swarmd.model.node import NodeDescription
 from swarmd.model.sameness import is_equivalent
 from swarmd.model.user import Token
-from swarmd.store.entry import FEATURE_LEVEL, PutCluster, PutNode
+from swarmd.store.entry import PutCluster, PutNode
 from tests.unit.api.access.parts import caller, spec
 
 ENGINE_GRANT = "bind=/var/run/docker.sock managers"
@@ -73,11 +73,9 @@ async def test_a_new_service_keeps_its_choice_and_shows_its_spec_as_sent(root, b
 
 
 async def test_an_older_service_keeps_the_engine_until_a_label_changes_that(root):
-    await change_cluster(root, feature_level=10)
-    assert "a manager is too old" in await create(root, tool())
-    refusal = await root.ask("POST /services/shop_tool/update", tool("swarm"), version=root.version)
-    assert "too old for --docker-socket swarm" in refusal.text
-    await change_cluster(root, feature_level=FEATURE_LEVEL)
+    with pytest.MonkeyPatch.context() as patch:  # as before 0.6
+        patch.setattr("swarmd.stacks.docker_socket._choose", lambda *_: "")
+        await create(root, tool())
     for body, query in (
         (tool(), {}),
         (tool(image="tool:2"), {}),
@@ -159,17 +157,14 @@ async def test_a_partner_does_not_pass_the_swarm_on(root, label):
     assert "bind=/run/swarmd.sock" in await limited.refused("POST /services/create", body)
 
 
-async def test_a_deployment_names_the_older_nodes_on_which_the_service_may_run(root):
+async def test_a_deployment_names_the_nodes_without_the_unit_on_which_it_may_run(root):
     cluster = root.api.cluster
     for node in cluster.view().nodes().values():
-        is_old = node.spec.role == "worker"
         description = NodeDescription(
-            hostname=node.spec.role,
-            feature_level=10 if is_old else FEATURE_LEVEL,
-            holds_socket=not is_old,
+            hostname=node.spec.role, holds_socket=node.spec.role != "worker"
         )
         await cluster.commit(PutNode(record=replace(node, description=description)))
-    assert "swarmd is too old on worker:" in await create(root, tool())
+    assert "does not hold swarmd's socket on worker," in await create(root, tool())
     body = tool()
     body["TaskTemplate"]["Placement"] = {"Constraints": ["node.role==manager"]}
     assert await update(root, body) == ""

@@ -1,10 +1,6 @@
-"""Who may generate and reveal a secret, and what older managers get."""
-
-import pytest
-from msgspec.structs import replace
+"""Who may generate and reveal a secret."""
 
 from swarmd.api.leader import REQUEST_ID_HEADER
-from swarmd.store.entry import PutCluster
 from tests.unit.api.access.parts import Client, owned, spec
 from tests.unit.api.fake_cluster import request
 
@@ -66,20 +62,6 @@ async def test_a_command_is_a_template_only_with_the_label(root: Client) -> None
     answer = await root.ask("POST /services/create", spec(container=command | IN_COMMANDS))
     assert "secret target missing not found" in answer.text
     await root.ok("POST /services/create", spec(container=command))
-
-
-@pytest.mark.parametrize(
-    ("line", "body"),
-    [
-        (CREATE, PASSWORD),
-        ("POST /secrets/shop_key/update", owned("shop_key", Generator="hex")),
-        ("POST /services/create", spec(container=IN_COMMANDS)),
-    ],
-)
-async def test_older_managers_must_be_upgraded_first(root: Client, line: str, body: dict) -> None:
-    cluster = root.api.cluster
-    await cluster.commit(PutCluster(record=replace(cluster.view().cluster, feature_level=8)))
-    assert "too old" in (await root.ask(line, body, version=root.version)).text
 
 
 async def test_a_deployer_does_not_destroy_a_value_that_has_outlasted_its_services(

@@ -1,11 +1,9 @@
 """Callers and quotas for a pattern of stacks."""
 
 import pytest
-from msgspec.structs import replace
 
 from swarmd.api.access import admission
 from swarmd.model.names import match_stack
-from swarmd.store.entry import PutCluster
 from tests.unit.api.access.parts import Client, spec
 
 CREATE = "POST /services/create"
@@ -44,11 +42,7 @@ async def test_other_patterns_are_refused(root: Client, pattern: str) -> None:
         ("POST /swarmd/stacks/pr-1/expiry", TTL),
     ],
 )
-async def test_all_managers_must_be_new_enough(root: Client, line: str, body: dict) -> None:
-    cluster = root.api.cluster.view().cluster
-    await root.api.cluster.commit(PutCluster(record=replace(cluster, feature_level=8)))
-    assert "too old" in (await root.ask(line, body)).text
-    await root.api.cluster.commit(PutCluster(record=cluster))
+async def test_patterns_and_ttls_are_accepted(root: Client, line: str, body: dict) -> None:
     await root.ok(line, body)
 
 

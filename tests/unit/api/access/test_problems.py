@@ -1,12 +1,10 @@
 """Who sees which problems, and when a swarm takes receivers."""
 
 import pytest
-from msgspec.structs import replace
 
 from swarmd.health.find import Found
 from swarmd.health.problem import Problem, Topic
 from swarmd.model.receiver import Severity
-from swarmd.store.entry import PutCluster
 from tests.unit.api.access.parts import Client
 from tests.unit.api.fake_cluster import Api
 
@@ -47,11 +45,3 @@ async def test_a_limited_caller_sees_its_stacks_and_dead_nodes(root: Client) -> 
 async def test_a_reader_sees_no_cause_that_may_quote_a_spec(root: Client) -> None:
     seen = await root.of("read").ok("GET /swarmd/problems")
     assert [one["Cause"] for one in seen] == ["why", "why", ""]
-
-
-async def test_a_receiver_waits_until_all_managers_are_upgraded(api: Api, root: Client) -> None:
-    cluster = api.cluster.view().cluster
-    await api.cluster.commit(PutCluster(record=replace(cluster, feature_level=7)))
-    answer = await root.ask("POST /swarmd/receivers", {"Name": "ops", "Address": "json://h.test"})
-    assert "upgrade" in answer.json["message"].lower()
-    assert not api.cluster.view().receivers()

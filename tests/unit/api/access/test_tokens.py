@@ -18,7 +18,6 @@ from swarmd.model.spec import SECOND
 from swarmd.model.user import Caller
 from swarmd.net.contexts import client_context, server_context
 from swarmd.ports import Credentials
-from swarmd.store.entry import PutCluster
 from tests.unit.api.access.parts import Client, caller
 from tests.unit.api.fake_cluster import ROOT, request
 
@@ -148,23 +147,6 @@ async def test_a_token_that_makes_no_sense_is_refused(
 ) -> None:
     assert said in (await root.ask(CREATE, CI | change)).text
     assert await root.ok("GET /swarmd/tokens") == []
-
-
-async def test_nothing_limited_is_stored_while_a_manager_would_ignore_the_limits(
-    root: Client,
-) -> None:
-    cluster = root.api.cluster
-    older = msgspec.structs.replace(cluster.view().cluster, feature_level=7)
-    await cluster.commit(PutCluster(record=older))
-    user = {"Name": "a", "Role": "read", "PasswordHash": f"scrypt${'0' * 32}${'0' * 64}"}
-    settings = {"Name": "default", "Labels": {"swarmd.api-listen": ":2376"}}
-    for line, body in (
-        (CREATE, CI),
-        ("POST /swarmd/users/create", {**user, "Stacks": ["shop"]}),
-        ("POST /swarm/update", settings),
-    ):
-        assert "too old" in (await root.ask(line, body, version=root.version)).text
-    await root.ok("POST /swarmd/users/create", user)
 
 
 @pytest.mark.parametrize(

@@ -8,8 +8,6 @@ from swarmd.api.versions import EngineFacts, agreed, for_handler
 from swarmd.dispatcher.control.addresses import free_addresses
 from swarmd.engine.version import ApiVersion
 from swarmd.model.user import Caller, Rights, UserRole
-from swarmd.model.validation.needed_level import feature_level_needed
-from swarmd.store.entry import PutCluster
 from swarmd.wire.container import container_request
 from tests.unit.api.docker.helpers.networks import create, listed
 from tests.unit.api.fake_cluster import request, service
@@ -58,7 +56,6 @@ async def test_swap_is_shown_as_sent_and_reaches_the_engine(api, settings, expec
     await api.create(with_swap(**settings), version=NEW)
     shown = (await api.get("service_inspect", "web"))["Spec"]["TaskTemplate"]["Resources"]
     assert shown == {"Limits": {"MemoryBytes": MEMORY}, **settings}
-    assert feature_level_needed(get_stored(api)) == 11
     made = container_request(TASK, get_stored(api), PLACE, ALONE)
     config = msgspec.json.decode(made.body)["HostConfig"]
     assert {key: value for key, value in config.items() if "Swap" in key} == expected
@@ -78,13 +75,6 @@ async def test_swap_that_no_engine_would_take_is_refused(api, body, words):
     status, message = await api.refused("service_create", body=body, version=NEW)
     assert status == 400
     assert words in message
-
-
-async def test_swap_waits_for_the_last_manager(api):
-    cluster = replace(api.cluster.view().cluster, feature_level=10)
-    await api.cluster.commit(PutCluster(record=cluster))
-    _, message = await api.refused("service_create", body=with_swap(SwapBytes=0), version=NEW)
-    assert "too old for settings of swap" in message
 
 
 async def test_an_older_client_may_send_swap_back(api):

@@ -8,7 +8,6 @@ from msgspec.structs import replace
 from swarmd.dispatcher.nodes import described
 from swarmd.engine.version import ApiVersion
 from swarmd.errors import BadRequestError, ConflictError, InvalidArgumentError, NotPermittedError
-from swarmd.model.features import SEGMENTS_LEVEL
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.network import VXLAN_IDS
 from swarmd.model.node import NodeDescription, NodeState
@@ -23,14 +22,7 @@ async def create(api: Api, *subnets: str, **more: object) -> dict[str, str]:
     return dict(json.loads(answer.body))
 
 
-async def set_level(api: Api, level: int) -> None:
-    for node in api.cluster.view().nodes().values():
-        told = NodeDescription(feature_level=level)
-        await api.cluster.commit(PutNode(record=replace(node, description=told)))
-
-
 async def test_disjoint_subnets_get_a_vni_and_a_part_of_the_ipv6_subnet_each(api: Api) -> None:
-    await set_level(api, SEGMENTS_LEVEL)
     subnets = "10.9.0.0/24", "172.30.0.0/24", "10.8.0.0/24", "fd00::/118"
     answer = await create(api, *subnets, EnableIPv6=True, Options={VXLAN_IDS: "7,4097"})
     await api.cluster.settle()
@@ -39,16 +31,6 @@ async def test_disjoint_subnets_get_a_vni_and_a_part_of_the_ipv6_subnet_each(api
     assert network.addresses(("10.8.0.5",)) == ("10.8.0.5", "fd00::205")
     with pytest.raises(ConflictError, match="1052673 is in use"):
         await create(api, Name="other", Options={VXLAN_IDS: "1052673"})
-
-
-async def test_with_an_older_node_only_adjacent_subnets_are_used(api: Api) -> None:
-    await set_level(api, SEGMENTS_LEVEL - 1)
-    answer = await create(api, "10.9.1.0/24", "10.8.0.0/24", "10.9.0.0/24")
-    await api.cluster.settle()
-    network = api.cluster.view().network(answer["Id"])
-    assert network is not None
-    assert network.bridge_subnets == ("10.9.0.0/23",)
-    assert "assigns no addresses from 10.8.0.0/24:" in answer["Warning"]
 
 
 async def test_a_range_of_a_node_is_refused_unless_it_covers_the_whole_pool(api: Api) -> None:

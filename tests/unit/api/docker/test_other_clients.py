@@ -2,13 +2,11 @@
 
 from typing import Any
 
-import msgspec
 import pytest
 
 from swarmd.engine.version import ApiVersion
 from swarmd.model.cluster import Cluster
-from swarmd.store.entry import PutCluster
-from tests.unit.api.docker.helpers.networks import create, listed, refusal
+from tests.unit.api.docker.helpers.networks import create, listed
 from tests.unit.api.docker.helpers.swarm import inspected, update
 from tests.unit.api.fake_cluster import Api, FakeCluster, service
 
@@ -75,13 +73,10 @@ async def test_no_swarm_is_founded_on_half_a_root(config: object, status: int, w
     assert api.cluster.requests == []
 
 
-async def test_ipam_options_are_kept_once_all_managers_can_keep_them(api: Api) -> None:
+async def test_ipam_options_are_kept(api: Api) -> None:
     body = {"Name": "n", "Driver": "overlay", "IPAM": {"Options": {"k": "v"}}}
     await create(api, body)
     assert (await listed(api))[1]["IPAM"]["Options"] == {"k": "v"}
-    older = msgspec.structs.replace(_cluster(api), feature_level=7)
-    await api.cluster.commit(PutCluster(record=older))
-    assert b"too old for IPAM options" in (await refusal(api, {**body, "Name": "m"})).body
 
 
 def _with_resources(**resources: object) -> dict[str, Any]:
@@ -90,7 +85,6 @@ def _with_resources(**resources: object) -> dict[str, Any]:
     return spec
 
 
-@pytest.mark.parametrize(("minor", "level"), [(51, 11), (52, 10)])
 @pytest.mark.parametrize(
     ("field", "words"),
     [
@@ -99,19 +93,11 @@ def _with_resources(**resources: object) -> dict[str, Any]:
         ("swapbytes", "container label swarmd.memory-swap"),
     ],
 )
-async def test_settings_of_swap_are_refused_and_not_dropped(
-    api: Api, field: str, words: str, minor: int, level: int
+async def test_an_older_clients_settings_of_swap_are_refused_and_not_dropped(
+    api: Api, field: str, words: str
 ) -> None:
-    """By the leader for an older client, and by a follower whose leader may be too old."""
-    cluster = msgspec.structs.replace(_cluster(api), feature_level=level)
-    follower = Api(FakeCluster())
-    await follower.cluster.commit(PutCluster(record=cluster))
-    follower.cluster.said = api.cluster.said
-    follower.cluster.leads = False
     body = _with_resources(**{field: 0})
-    version = ApiVersion(1, minor)
-    asked = api if minor < 52 else follower
-    status, message = await asked.refused("service_create", body=body, version=version)
+    status, message = await api.refused("service_create", body=body, version=ApiVersion(1, 51))
     assert status == 501
     assert words in message
     await api.create(_with_resources(**{field: None}))

@@ -12,9 +12,8 @@ from swarmd.ca.crypto import X509Crypto
 from swarmd.engine.version import ApiVersion
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.payload import unseal
-from swarmd.store.entry import PutCluster, PutNode
 from swarmd.wire.payload import decode_spec
-from tests.unit.api.fake_cluster import Api, manager, request, service
+from tests.unit.api.fake_cluster import Api, request, service
 
 PASSWORD = "correct horse"
 KINDS = pytest.mark.parametrize("kind", ["secret", "config"])
@@ -203,19 +202,6 @@ async def test_an_old_client_has_no_templating(api: Api) -> None:
         400,
         "secret templating is not supported on the specified API version: 1.30",
     )
-
-
-@KINDS
-async def test_a_manager_that_is_too_old_for_them_is_named(api: Api, kind: str) -> None:
-    cluster = api.cluster.tables.cluster
-    await api.cluster.commit(PutCluster(record=msgspec.structs.replace(cluster, feature_level=1)))
-    status, message = await api.refused(f"{kind}_create", body=body())
-    assert status == 400
-    assert f"too old for {kind}s: host-n1" in message
-    node = manager("n1")
-    member = msgspec.structs.replace(node.member, feature_level=2)
-    await api.cluster.commit(PutNode(record=msgspec.structs.replace(node, member=member)))
-    assert "try again in a minute" in (await api.refused(f"{kind}_create", body=body()))[1]
 
 
 # ---- updates

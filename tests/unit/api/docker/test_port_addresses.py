@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from swarmd.dispatcher.control.allocate import allocate_ports
 from swarmd.dispatcher.feed.build import service_parts
 from swarmd.explain.fields import of_spec
-from swarmd.store.entry import PutCluster, PutService, PutSpec
+from swarmd.store.entry import PutService, PutSpec
 from tests.unit.api.fake_cluster import Api, service
 
 LABEL = "swarmd.publish-on"
@@ -43,7 +43,7 @@ def sent(api: Api):
     return [port.target_port for port in part.ports], limited
 
 
-async def test_an_older_node_is_not_told_of_a_port_with_an_address(api: Api):
+async def test_ports_with_an_address_are_sent_apart(api: Api):
     await allocated(api, "[::1]::80,10.0.0.0/8::80", DB, WEB)
     assert sent(api) == ([5433], {80: ("10.0.0.0/8", "::1")})
     found = msgspec.json.decode((await api.ask("service_inspect", id="web")).body)
@@ -123,13 +123,6 @@ async def test_an_invalid_label_of_an_older_leader_keeps_all_ports_on_the_loopba
     spec = replace(stored.spec, labels={LABEL: "localhost"})
     await api.cluster.commit(PutSpec(record=replace(stored, spec=spec)))
     assert sent(api) == ([], {5433: ("127.0.0.1",)})
-
-
-async def test_it_is_refused_while_an_older_manager_may_lead(api: Api):
-    await allocated(api, "", DB)
-    cluster = replace(api.cluster.view().cluster, feature_level=7)
-    await api.cluster.commit(PutCluster(record=cluster))
-    assert "ports with an address" in (await update(api, "127.0.0.1:5432", DB))["message"]
 
 
 async def test_a_plan_shows_the_address_before_the_port(api: Api):

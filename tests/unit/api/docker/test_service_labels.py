@@ -6,11 +6,10 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from swarmd.api.writes.route_options import _FOR_ALL_NODES
 from swarmd.cli.commands.explain import told
 from swarmd.model.node import NodeDescription
-from swarmd.model.settings import SETTINGS, is_autoscaled
-from swarmd.store.entry import PutCluster, PutNode, PutSpec
+from swarmd.model.settings import is_autoscaled
+from swarmd.store.entry import PutNode, PutSpec
 from tests.unit.api.fake_cluster import Api, service
 
 AUTOSCALED = {"swarmd.autoscale": "cpu=0.5", "swarmd.min": "3", "swarmd.max": "9"}
@@ -123,33 +122,6 @@ async def test_explain_names_the_next_run(api: Api) -> None:
     assert any(line.endswith("03:00 JST.") for line in told(found))
 
 
-async def test_a_vip_setting_is_refused_while_a_manager_would_ignore_it(api: Api) -> None:
-    await api.create(service())
-    cluster = replace(api.cluster.view().cluster, feature_level=6)
-    await api.cluster.commit(PutCluster(record=cluster))
-    assert "port-map" in (await update(api, 1, {"swarmd.port-map": "80:8080"}))["message"]
-    assert "ipv6" in (await update(api, 1, {"swarmd.ipv6": "yes"}))["message"]
-
-
-@pytest.mark.parametrize(
-    ("label", "value", "is_refused"),
-    [("sticky", "yes", True), ("priority", "5", True), ("strategy", "binpack", False)],
-)
-async def test_a_stored_setting_that_a_manager_would_ignore_is_refused_unless_it_is_a_preference(
-    api: Api, label: str, value: str, is_refused: bool
-) -> None:
-    labels = {f"swarmd.{label}": value}
-    await api.create(service(Labels=labels))
-    cluster = replace(api.cluster.view().cluster, feature_level=5)
-    await api.cluster.commit(PutCluster(record=cluster))
-    assert ("message" in await update(api, 2, labels)) == is_refused
-
-
-def test_a_setting_names_a_level_only_where_that_is_checked() -> None:
-    others = (setting for setting in SETTINGS.values() if setting.label not in _FOR_ALL_NODES)
-    assert {setting.of for setting in others if setting.level > 1} == {"service", "container"}
-
-
 @pytest.mark.parametrize("source", ["/var/run/docker.sock", "/run/swarmd.sock"])
 async def test_a_new_mount_of_a_whole_api_gets_a_warning_with_the_remedy(
     api: Api, source: str
@@ -164,12 +136,3 @@ async def test_a_new_mount_of_a_whole_api_gets_a_warning_with_the_remedy(
     version = (await api.get("service_inspect", "web"))["Version"]["Index"]
     again = await api.ask("service_update", id="web", body=body, query={"version": version})
     assert msgspec.json.decode(again.body) == {"Warnings": None}
-
-
-async def test_the_socket_for_tasks_is_refused_while_a_manager_would_ignore_it(api: Api) -> None:
-    await api.cluster.commit(
-        PutCluster(record=replace(api.cluster.view().cluster, feature_level=7))
-    )
-    container = {"Image": "a", "Labels": {"swarmd.api": "discover"}}
-    body = service(TaskTemplate={"ContainerSpec": container})
-    assert "too old for --api discover" in (await api.refused("service_create", body=body))[1]

@@ -1,6 +1,5 @@
 """The swarm itself over the API, and what `/info` says of it."""
 
-import msgspec
 import pytest
 
 from swarmd.api.proxy.info import SwarmInfo
@@ -10,7 +9,7 @@ from swarmd.model.assignment import ManagerAddress
 from swarmd.model.cluster import Lock
 from swarmd.model.ids import NodeID
 from swarmd.model.node import Availability
-from swarmd.store.entry import PutCluster, PutNode
+from swarmd.store.entry import PutNode
 from swarmd.wire.errors import IS_LOCKED, NOT_IN_SWARM
 from swarmd.wire.node import ManagerStatus
 from swarmd.wire.swarm import InitRequest, JoinRequest, Standing
@@ -384,24 +383,8 @@ async def test_the_unlock_key_changes_when_it_is_asked_for_and_with_each_lock(ap
     assert first.startswith("SWMKEY-1-")
 
 
-async def test_managers_that_are_too_old_for_locks_are_named(api: Api) -> None:
-    cluster = api.cluster.tables.cluster
-    assert cluster is not None
-    await api.cluster.commit(PutCluster(record=msgspec.structs.replace(cluster, feature_level=2)))
-    query = {"version": str(api.cluster.tables.index)}
-    spec = {"EncryptionConfig": {"AutoLockManagers": True}}
-    status, message = await api.refused("swarm_update", body=spec, query=query)
-    assert status == 400
-    assert "too old for locking managers" in message
-
-
-async def test_dns_01_needs_a_swarm_whose_managers_all_know_it(api: Api) -> None:
-    cluster = msgspec.structs.replace(api.cluster.tables.cluster, feature_level=8)
-    await api.cluster.commit(PutCluster(record=cluster))
-    query = {"version": str(api.cluster.tables.index)}
+async def test_a_new_swarm_has_no_secret_for_dns_01(api: Api) -> None:
     spec = {"Labels": {"swarmd.acme-dns": "a.test=ddns"}}
-    _, message = await api.refused("swarm_update", body=spec, query=query)
-    assert "too old for certificates by DNS-01" in message
     api.cluster.said = Standing(state="inactive")
     _, message = await api.refused("swarm_init", body={"Spec": spec})
     assert "a new swarm has none" in message

@@ -8,8 +8,7 @@ import pytest
 from msgspec.structs import replace
 
 from swarmd.cli.commands.history import events_text, state_text
-from swarmd.model.features import ACCESS_LEVEL
-from swarmd.store.entry import PutCluster, PutNode
+from swarmd.store.entry import PutNode
 from swarmd.wire.times import rfc3339
 from tests.unit.api.fake_cluster import Api, FakeCluster, service, worker
 
@@ -187,7 +186,3 @@ async def test_a_command_and_a_backup_are_recorded_and_change_nothing(api: Api) 
     ]
     after = await history(api, "history_state", at=rfc3339(api.cluster.view().time))
     assert {**after, "At": ""} == {**before, "At": ""}
-
-    older = replace(api.cluster.view().cluster, feature_level=ACCESS_LEVEL - 1)
-    await api.cluster.commit(PutCluster(record=older))
-    assert b"too old" in (await api.ask("history_exec", id=task.id)).body

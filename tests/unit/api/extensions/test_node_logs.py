@@ -75,12 +75,11 @@ async def test_a_worker_shows_only_its_own(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("answer", "words"),
     [
-        (respond.error(404, "page not found"), "of n2 is too old to send its log: upgrade it"),
         (respond.json({"Entries": 7}), "its answer cannot be read"),
         (respond.json("x" * (7 << 20)), "no complete answer came"),
         (respond.error(503, "the log cannot be read"), "n2: the log cannot be read"),
     ],
-    ids=["older", "nonsense", "too long", "refusal"],
+    ids=["nonsense", "too long", "refusal"],
 )
 async def test_an_answer_without_a_log_becomes_a_sentence(
     tmp_path: Path, answer: Response, words: str

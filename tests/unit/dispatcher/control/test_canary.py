@@ -11,7 +11,6 @@ from swarmd.dispatcher.scheduler.quota import booked
 from swarmd.errors import ConflictError, InvalidArgumentError, PreconditionError
 from swarmd.explain.service import explain
 from swarmd.ingress.balance import IPV4, NO_TARGETS, to_ports
-from swarmd.model.features import CANARY_LEVEL
 from swarmd.model.ids import NodeID, TaskID
 from swarmd.model.networking.dataplane import Backend
 from swarmd.model.node import Availability
@@ -22,7 +21,6 @@ from swarmd.model.task import Task
 from swarmd.model.validation.validate import check_canary
 from swarmd.stacks.progress import State, judged
 from tests.unit.dispatcher.feed.follower import N1, Follower, plane_of
-from tests.unit.dispatcher.helpers.features import run_version
 from tests.unit.dispatcher.scene import ROLLBACK, Scene, migration, release
 from tests.unit.dispatcher.scheduler.helpers.quota import Limited, sized
 
@@ -194,14 +192,6 @@ def test_a_canary_without_room_in_the_quota_is_refused() -> None:
     changes = decide_service.update("web", view.index, new, "", auth_from="spec")(view, scene.now)
     with pytest.raises(ConflictError, match="would need 4GiB"):
         check_quotas(view, changes, scene.now)
-
-
-def test_an_older_node_prevents_a_canary_but_not_scaling() -> None:
-    scene = Trial()
-    run_version(scene, CANARY_LEVEL - 1, ["n2"])
-    scene.scale(4)
-    with pytest.raises(PreconditionError, match=r"too old for canaries.*n2"):
-        scene.ship(canary("v2", "0%"))
 
 
 def test_canaries_count_towards_the_quota() -> None:

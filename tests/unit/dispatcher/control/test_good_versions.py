@@ -9,7 +9,6 @@ from swarmd.dispatcher.control.versions import last_good
 from swarmd.dispatcher.statuses import first_images
 from swarmd.errors import PreconditionError
 from swarmd.model.assignment import FoundImage
-from swarmd.model.features import GOOD_VERSIONS_LEVEL
 from swarmd.model.ids import NodeID
 from swarmd.model.node import Availability
 from swarmd.model.service import UpdateState
@@ -24,7 +23,7 @@ from swarmd.model.spec import (
     UpdateOrder,
 )
 from swarmd.model.task import TaskState
-from swarmd.store.entry import FEATURE_LEVEL, PutCluster
+from swarmd.store.entry import PutSpec
 from tests.unit.dispatcher.cluster import GIB
 from tests.unit.dispatcher.scene import ROLLBACK, START_FIRST, Scene, release
 
@@ -241,13 +240,13 @@ def test_a_version_remembers_each_nodes_local_image_until_the_tasks_change() -> 
 
 def test_after_an_upgrade_a_paused_update_has_the_version_that_runs_as_its_good_one() -> None:
     scene = Scene()
-    for level, image in ((GOOD_VERSIONS_LEVEL - 1, "v1"), (GOOD_VERSIONS_LEVEL - 1, "bad2")):
-        cluster = msgspec.structs.replace(scene.tables.cluster, feature_level=level)
-        scene.commit(PutCluster(record=cluster))
+    for image in ("v1", "bad2"):
         scene.ship(release(image))
         scene.pass_time(30)
-    assert {one.proven_at for one in scene.tables.all_specs()} == {None}
-    scene.commit(PutCluster(record=msgspec.structs.replace(cluster, feature_level=FEATURE_LEVEL)))
+    as_stored_before = (
+        msgspec.structs.replace(one, proven_at=None) for one in scene.tables.all_specs()
+    )
+    scene.commit(*[PutSpec(record=one) for one in as_stored_before])
     scene.think()
     scene.ship(release("bad3", action=ROLLBACK))
     scene.pass_time(30)

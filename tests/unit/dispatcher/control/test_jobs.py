@@ -7,7 +7,6 @@ import pytest
 
 from swarmd.api.docker.services import counted
 from swarmd.api.writes import service as decide_service
-from swarmd.errors import PreconditionError
 from swarmd.model.ids import NodeID
 from swarmd.model.node import Availability, NodeState
 from swarmd.model.spec import (
@@ -17,7 +16,7 @@ from swarmd.model.spec import (
     ServiceSpec,
 )
 from swarmd.model.task import TaskState
-from swarmd.store.entry import Delete, Kind, PutCluster
+from swarmd.store.entry import Delete, Kind
 from swarmd.wire.service import ServiceCounts
 from tests.unit.dispatcher.cluster import Cluster, constraints, no_delay
 from tests.unit.dispatcher.control.helpers.jobs import files, finish, job, service
@@ -320,14 +319,3 @@ def test_a_global_job_leaves_nodes_alone_that_do_not_fit() -> None:
     cluster.change_node("n4", labels={"zone": "a"})
     cluster.pass_time(60)
     assert cluster.nodes_of() == ["n4"]
-
-
-# ---- older managers
-
-
-def test_a_cluster_with_an_older_manager_refuses_jobs() -> None:
-    cluster = Cluster()
-    record = cluster.tables.cluster
-    cluster.commit(PutCluster(record=msgspec.structs.replace(record, feature_level=1)))
-    with pytest.raises(PreconditionError, match="too old for jobs"):
-        cluster.ask(job())

@@ -6,7 +6,7 @@ import msgspec
 import pytest
 
 from swarmd.api.writes import service as decide_service
-from swarmd.errors import InvalidArgumentError, PreconditionError
+from swarmd.errors import InvalidArgumentError
 from swarmd.explain.forecast import Forecast, compared
 from swarmd.explain.task import explain_task
 from swarmd.model.ids import RequestID
@@ -23,7 +23,6 @@ from swarmd.model.spec import (
     ServiceSpec,
 )
 from swarmd.model.task import ContainerStatus, TaskState
-from swarmd.store.entry import PutCluster
 from tests.unit.dispatcher.cluster import GIB, constraints, no_delay, spec
 from tests.unit.dispatcher.scheduler.helpers.relations import Checked
 
@@ -158,12 +157,6 @@ def test_competing_services_converge_within_their_budgets(seed: int) -> None:
         assert all(cluster.tables.usage(i).memory_bytes <= 8 * GIB for i in cluster.tables.nodes())
 
 
-def test_a_priority_needs_a_number_and_current_managers() -> None:
+def test_a_priority_needs_a_number() -> None:
     with pytest.raises(InvalidArgumentError, match="whole number"):
         check_settings({PRIORITY: "high"})
-    cluster = Checked(1)
-    cluster.commit(
-        PutCluster(record=msgspec.structs.replace(cluster.tables.cluster, feature_level=5))
-    )
-    with pytest.raises(PreconditionError, match="too old"):
-        cluster.ask(sized("web", 1, 1, 1))

@@ -7,13 +7,11 @@ from swarmd.dataplane.dns.zone import Zones, resolve
 from swarmd.errors import InvalidArgumentError
 from swarmd.explain.service import explain
 from swarmd.model.containers.container_options import READY, check_options
-from swarmd.model.features import PROBES_LEVEL
 from swarmd.model.node import Availability
 from swarmd.model.service import UpdateState
 from swarmd.model.settings import EARLY_NAMES, MIN_RUNNING, PROGRESS_DEADLINE
 from swarmd.model.spec import ContainerSpec, EndpointSpec, FailureAction
 from swarmd.model.task import Task
-from swarmd.model.validation.needed_level import feature_level_needed
 from tests.unit.dispatcher.cluster import spec
 from tests.unit.dispatcher.control.helpers.allocate import attached
 from tests.unit.dispatcher.control.helpers.drain import crowded
@@ -119,10 +117,6 @@ def test_early_names_lead_to_tasks_that_get_no_traffic(mode: str, name: str) -> 
     assert counts() == (0, 3)
     cluster.deploy(spec(3, **parts))
     assert counts() == (0, 0)
-
-
-def test_older_nodes_get_no_task_with_a_probe() -> None:
-    assert feature_level_needed(spec(container_spec=PROBED)) == PROBES_LEVEL
 
 
 @pytest.mark.parametrize("kind", ["job", "one-shot"])

@@ -7,12 +7,11 @@ import pytest
 
 from swarmd.api.extensions.job_runs import decide_run
 from swarmd.api.writes import service as decide_service
-from swarmd.errors import InvalidArgumentError, PreconditionError
+from swarmd.errors import InvalidArgumentError
 from swarmd.explain.service import explain
 from swarmd.model.spec import GlobalJob, ServiceMode, ServiceSpec
 from swarmd.model.task import TaskState
 from swarmd.model.validation.validate import check_service, normalised
-from swarmd.store.entry import PutCluster
 from tests.unit.dispatcher.cluster import Cluster, no_delay
 from tests.unit.dispatcher.control.helpers.jobs import files, finish, job, service
 
@@ -141,15 +140,6 @@ def test_each_run_has_the_newest_data() -> None:
     (task,) = cluster.running()
     spec = cluster.tables.spec_of(task)
     assert spec.task_template.container_spec.configs[0].config_id == "two"
-
-
-def test_a_schedule_is_refused_until_all_managers_are_upgraded() -> None:
-    cluster = Cluster()
-    record = msgspec.structs.replace(cluster.tables.cluster, feature_level=4)
-    cluster.commit(PutCluster(record=record))
-    decide = decide_service.create("r", nightly(), "")
-    with pytest.raises(PreconditionError, match=r"swarmd\.schedule"):
-        decide(cluster.tables.view(), cluster.now)
 
 
 @pytest.mark.parametrize("parts", [{"total": 3}, {"mode": ServiceMode(global_job=GlobalJob())}])

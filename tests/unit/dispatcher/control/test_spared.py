@@ -3,21 +3,19 @@
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from msgspec.structs import replace
 
 from swarmd.dispatcher.control.homes import placed_again
 from swarmd.dispatcher.control.passes import control
 from swarmd.dispatcher.control.work_queue import WorkQueue
 from swarmd.dispatcher.feed.build import is_serving
 from swarmd.dispatcher.scheduler.stateful import held_back
-from swarmd.model.features import SPARED_LEVEL
 from swarmd.model.ids import NodeID
 from swarmd.model.node import Availability, NodeState
 from swarmd.model.settings import STICKY
 from swarmd.model.spec import Placement, RestartCondition, RestartPolicy, ServiceSpec
 from swarmd.model.storage.volumes import SHARED_HOME
 from swarmd.model.task import EXITED, UNREACHABLE, Task, TaskState
-from swarmd.store.entry import Delete, Kind, PutCluster
+from swarmd.store.entry import Delete, Kind
 from tests.unit.dispatcher.cluster import Cluster, constraints, spec
 from tests.unit.dispatcher.control.helpers.allocate import attached, with_network
 from tests.unit.dispatcher.control.helpers.properties import happen
@@ -178,20 +176,6 @@ def test_the_scheduler_never_places_a_successor_beside_its_task() -> None:
 def test_a_restore_of_the_swarm_adds_no_second_successor() -> None:
     cluster, _ = lose_node(STICKY_SPEC, is_host_up=False)
     assert list(placed_again(cluster.tables, cluster.now)) == []
-
-
-def test_while_a_manager_is_older_nothing_is_spared() -> None:
-    cluster = Cluster()
-    assert cluster.tables.cluster is not None
-    cluster.commit(
-        PutCluster(record=replace(cluster.tables.cluster, feature_level=SPARED_LEVEL - 1))
-    )
-    cluster.deploy(STICKY_SPEC)
-    cluster.settle()
-    (task,) = cluster.running()
-    cluster.down(task.node_id)
-    cluster.settle()
-    assert not reread(cluster, task).is_wanted
 
 
 STEPS = st.lists(

@@ -110,14 +110,13 @@ class Leaders:
         raise NoLeaderError
 
 
-@pytest.mark.parametrize("resumes", [True, False])
-async def test_a_node_resumes_unless_its_leader_is_too_old_for_that(resumes, monkeypatch):
+async def test_a_node_resumes_its_stream(monkeypatch):
     monkeypatch.setattr("swarmd.dataplane.stream.AGAIN_S", 0.01)
     cluster = with_web(nodes=3, replicas=30)
     leaders = Leaders(cluster)
     planes = asyncio.Queue()
     stream = PlaneStream(leaders, planes.put_nowait, Repairs(), max)
-    stream.on_session(("leader", "session"), resumes=resumes)
+    stream.on_session(("leader", "session"))
     async with asyncio.timeout(30), beside(stream.run()):
         await planes.get()
         cluster.set_status(cluster.running()[0], TaskState.FAILED)
@@ -126,8 +125,8 @@ async def test_a_node_resumes_unless_its_leader_is_too_old_for_that(resumes, mon
             pass
     (first, _), *_, (last, parts) = leaders.streams
     assert first == methods.DATA_PLANE
-    assert last == (methods.RESUME_PLANE if resumes else methods.DATA_PLANE)
-    assert parts < 10 if resumes else parts > 60
+    assert last == methods.RESUME_PLANE
+    assert parts < 10
 
 
 def test_a_join_is_deferred_but_a_task_change_is_sent_at_once() -> None:

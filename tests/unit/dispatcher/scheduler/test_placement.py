@@ -2,11 +2,10 @@
 
 from collections import Counter
 
-import msgspec
 import pytest
 
 from swarmd.dispatcher.scheduler import place
-from swarmd.errors import PreconditionError, SwarmError
+from swarmd.errors import SwarmError
 from swarmd.explain.task import explain_task
 from swarmd.model.node import Availability
 from swarmd.model.scheduling.constraints import parse_preferences
@@ -21,7 +20,6 @@ from swarmd.model.spec import (
     UpdateOrder,
 )
 from swarmd.model.validation.validate import check_service, normalised
-from swarmd.store.entry import PutCluster
 from tests.unit.dispatcher.cluster import GIB, constraints, spec
 from tests.unit.dispatcher.scheduler.helpers.relations import Checked
 
@@ -88,15 +86,6 @@ def test_an_operator_selects_nodes(cluster: Checked, expression: str, nodes: str
 def test_a_bad_constraint_is_refused(expression: str, problem: str) -> None:
     with pytest.raises(SwarmError, match=problem):
         check_service(normalised(spec(None, placement=constraints(expression))))
-
-
-def test_older_managers_get_no_constraint_that_they_cannot_parse(cluster: Checked) -> None:
-    assert cluster.tables.cluster is not None
-    cluster.commit(
-        PutCluster(record=msgspec.structs.replace(cluster.tables.cluster, feature_level=5))
-    )
-    with pytest.raises(PreconditionError, match="too old"):
-        cluster.ask(spec(placement=constraints("node.id IS n1")))
 
 
 @pytest.mark.parametrize(

@@ -5,7 +5,7 @@ import pytest
 
 from swarmd.api.writes import service as decide_service
 from swarmd.api.writes.quota import changed
-from swarmd.errors import ConflictError, PreconditionError
+from swarmd.errors import ConflictError
 from swarmd.model import settings
 from swarmd.model.ids import RequestID
 from swarmd.model.names import NAMESPACE_LABEL
@@ -19,7 +19,6 @@ from swarmd.model.spec import (
     UpdateOrder,
 )
 from swarmd.model.task import TaskState
-from swarmd.store.entry import PutCluster
 from tests.unit.dispatcher.cluster import GIB, no_delay, spec
 from tests.unit.dispatcher.scene import ROLLBACK, START_FIRST, Scene
 from tests.unit.dispatcher.scheduler.helpers.quota import Limited, sized
@@ -141,14 +140,6 @@ def test_a_task_that_waits_for_its_quota_preempts_nobody() -> None:
     scene.add_node("n4")
     scene.pass_time(30)
     assert (scene.nodes_of("filler"), scene.errors()) == (["n4"], [WAITS])
-
-
-def test_a_quota_needs_all_managers_upgraded() -> None:
-    scene = Scene()
-    assert scene.tables.cluster is not None
-    scene.commit(PutCluster(record=msgspec.structs.replace(scene.tables.cluster, feature_level=7)))
-    with pytest.raises(PreconditionError, match="too old for quotas"):
-        changed(scene.tables.view(), "shop", {"tasks": 1})
 
 
 @pytest.mark.parametrize("order", UpdateOrder)

@@ -3,7 +3,6 @@
 import msgspec
 import pytest
 
-from swarmd.errors import PreconditionError
 from swarmd.model.ids import NodeID
 from swarmd.model.node import EngineDescription, Plugin, Resources
 from swarmd.model.spec import (
@@ -26,7 +25,6 @@ from swarmd.model.spec import (
     VolumeOptions,
 )
 from swarmd.model.task import TaskState
-from swarmd.store.entry import PutCluster
 from tests.unit.dispatcher.cluster import Cluster, no_delay, spec
 from tests.unit.dispatcher.scheduler.helpers.place import reasons, reserved
 
@@ -116,14 +114,6 @@ def test_a_reservation_may_name_its_unit(
     cluster.deploy(spec(2, resources=reserving(*wanted)))
     cluster.settle()
     assert claims(cluster) == given
-
-
-def test_named_units_need_upgraded_managers() -> None:
-    cluster = Cluster()
-    record = cluster.tables.cluster
-    cluster.commit(PutCluster(record=msgspec.structs.replace(record, feature_level=1)))
-    with pytest.raises(PreconditionError, match="too old for reservations of a named resource"):
-        cluster.ask(spec(resources=reserving(*named("gpu", "a"))))
 
 
 def test_units_are_free_again_when_their_task_has_ended() -> None:

@@ -6,11 +6,9 @@ import pytest
 from msgspec.structs import replace
 
 from swarmd.errors import InvalidArgumentError
-from swarmd.model.features import STATEFUL_LEVEL
 from swarmd.model.node import Availability, NodeState
 from swarmd.model.settings import MIN_RUNNING, MOVE_AFTER, ORDERED, home_label
 from swarmd.model.spec import (
-    ContainerSpec,
     FailureAction,
     Placement,
     ServiceSpec,
@@ -19,7 +17,6 @@ from swarmd.model.spec import (
 )
 from swarmd.model.storage.operation import Action, Operation, Phase
 from swarmd.model.task import TaskState
-from swarmd.model.validation.needed_level import feature_level_needed
 from swarmd.model.validation.validate import check_service, normalised
 from swarmd.store.entry import Delete, Kind, PutOperation
 from tests.unit.dispatcher.cluster import constraints, spec
@@ -218,11 +215,3 @@ def test_a_slot_never_changes_its_node_or_has_two_containers(seed: int) -> None:
 def test_contradictory_settings_are_refused(wrong: ServiceSpec, message: str) -> None:
     with pytest.raises(InvalidArgumentError, match=message):
         check_service(normalised(wrong))
-
-
-def test_only_the_function_ordinal_needs_a_current_node() -> None:
-    def level(text: str) -> int:
-        return feature_level_needed(spec(container_spec=ContainerSpec(image="a", hostname=text)))
-
-    assert level("a-{{ordinal .Task.Slot}}") == STATEFUL_LEVEL
-    assert level("ordinal-{{.Service.Labels.ordinal}}") == 1

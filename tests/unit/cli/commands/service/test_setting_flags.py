@@ -4,7 +4,7 @@ import pytest
 
 from swarmd.errors import InvalidArgumentError
 from swarmd.model.setting_types import Setting
-from swarmd.model.settings import SETTINGS, check_settings, turned_on, value
+from swarmd.model.settings import SETTINGS, check_settings, value
 from tests.unit.cli.commands.service.helpers.spec import container, created, updated
 
 VALUES = {
@@ -57,8 +57,7 @@ def test_only_a_named_volume_can_be_per_slot(mount: str) -> None:
 
 
 @pytest.mark.parametrize("setting", SETTINGS.values(), ids=SETTINGS)
-def test_a_default_is_valid_and_turns_nothing_on(setting: Setting) -> None:
+def test_a_default_is_valid_and_changes_nothing(setting: Setting) -> None:
     labels = {setting.label: setting.default}
     check_settings(labels, setting.of)
     assert value(labels, setting.label) == value({}, setting.label)
-    assert list(turned_on(labels)) == []
