@@ -181,12 +181,6 @@ def keepers(view: View) -> list[Node]:
     return sorted(ready, key=lambda node: (node.is_witness, node.member is None, node.id))
 
 
-def needed_builds(view: View) -> list[str]:
-    """Return the built images that a stored spec or a revision of a stack names."""
-    specs = (*view.all_specs(), *list_revised_specs(view))
-    return sorted(filter(built_parts, {stored.spec.image for stored in specs}))
-
-
 def is_fetching(view: View, images: Container[str]) -> bool:
     """Return whether an update or a task waits for a node that may be fetching one of these images."""
     return any(

@@ -51,19 +51,11 @@ from swarmd.volumes.status import status_text
 from swarmd.wire.times import rfc3339
 
 
-def find_failover_problems(view: View, now: Timestamp) -> Iterator[Problem]:
-    """Return the problems of fail-overs.
-
-    A fail-over is a part of its node's incident. The writes that it has lost are an incident of
-    their own.
-    """
-    return filter(None, examine_failovers(view, now))
-
-
 def examine_failovers(view: View, now: Timestamp, owner: str = "") -> Iterator[Problem | None]:
     """Yield the problems of fail-overs, and None for each slot that has none.
 
-    If `owner` is given, only the slots of that service are examined.
+    If `owner` is given, only the slots of that service are examined. A fail-over is a part of its
+    node's incident. The writes that it has lost are an incident of their own.
     """
     if not view.failovers():
         return

@@ -31,14 +31,7 @@ def advise_on_filling_pool(view: View, node: Node, shortage: str) -> tuple[Advic
             return Advice("Enlarge its device", (step,)), f"lsblk{on_host}"
         case Shortage.RESERVE:
             return Advice("Free space on that disk, or enlarge it"), f"docker system df{on_host}"
-        case Shortage.ERROR:
-            logs = f"swarmd node logs --tail 50 {quote_word(reference)}"
-            return Advice("The node keeps trying"), logs
-    remedy = (
-        "Enlarge it with `sudo swarmd volume pool grow --size SIZE` there, or without --size once "
-        "you have enlarged its device"
-    )
-    return Advice(remedy), f"sudo swarmd volume pool show{on_host}"
+    return Advice("The node keeps trying"), f"swarmd node logs --tail 50 {quote_word(reference)}"
 
 
 def describe_full_pools(view: View, service: Service) -> Iterator[str]:

@@ -109,4 +109,4 @@ def _get_partner_container(task: Task, service: str) -> str:
     for partner in task.partners:
         if partner.service == service:
             return partner.container
-    raise InvalidArgumentError(f"the task was not paired with {service}: upgrade the managers")
+    raise InvalidArgumentError(f"the task was not paired with {service}")

@@ -205,7 +205,6 @@ class ContainerRules:
             return False  # the task's rules contain the names of all backends, which change often
         if task.main_address and task.service_id in diff.services:
             return False  # the task may have become a backend
-        # This changes if the earlier plane came from an older leader, which reports no confinement.
         return old_rules.is_confined == self.plane.is_confined(task.task_id)
 
     def _proxy_addresses(self) -> Members[str]:

@@ -64,11 +64,9 @@ class RevertCheck:
             report = Round(id=mirror.id, run=mirror.run, has_conflict=True)
             with contextlib.suppress(SwarmError):  # the next check reports it again
                 await self._ask_leader(methods.REPORT_ROUND, pack(report))
-        # Only managers that know conflicts record the name of a copy's snapshot.
-        condition = "" if mirror.copy.snapshot else ", once all managers run 0.6 or later"
         return (
             f"waiting for a decision: the disk was reverted, and lacks writes of {mirror.subject} "
-            f"that its mirror has. `swarmd status` says how to choose a copy{condition}"
+            "that its mirror has. `swarmd status` says how to choose a copy"
         )
 
     async def _renew_volume_ids(self, pool: LocalPool, mirror: Mirror) -> None:

@@ -104,9 +104,7 @@ def choose_host(view: View, stack: str, sites: Mapping[NodeID, Site]) -> Node:
     silent = [name_of(node) for node in view.nodes().values() if node.id not in sites]
     steps = [_advise_recreating("", stack)]
     if silent:
-        steps.insert(
-            0, NextStep(f"start or upgrade swarmd on {' or '.join(silent)}, if they are there")
-        )
+        steps.insert(0, NextStep(f"start swarmd on {' or '.join(silent)}, if they are there"))
     cause = f"no node has containers of Docker Compose for {stack}"
     raise PreconditionError(cause).with_steps(*steps)
 

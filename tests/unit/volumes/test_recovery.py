@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from swarmd.cli.format.host_failures import format_failures
 from swarmd.deploy.protect import check_copies
 from swarmd.errors import PreconditionError
-from swarmd.health.failovers import find_failover_problems
+from swarmd.health.failovers import examine_failovers
 from swarmd.health.mirrors import find_mirror_problems
 from swarmd.health.problem import BRIEF
 from swarmd.health.protection import Level, list_protections
@@ -42,6 +42,10 @@ def forecast(cluster: ProtectedCluster, disaster: Disaster = Disaster.HOME_DIES)
     view = cluster.tables.view()
     place = (view.service_named("p1_db"), 1, view.node("n1"))
     return forecast_recovery(view, *place, cluster.now, disaster=disaster)
+
+
+def find_failover_problems(view, now):
+    return filter(None, examine_failovers(view, now))
 
 
 async def read_all(cluster: ProtectedCluster) -> dict[str, str]:
