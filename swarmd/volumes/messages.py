@@ -93,6 +93,8 @@ class Round(Record, frozen=True, kw_only=True):
     problem: str = ""
     is_refused: bool = False
     needs_move: bool = False
+    #: unread; a node of 0.6 sends it, besides its `ImageReport`
+    image_problem: str = ""
     #: the rounds have failed for so long that another node should try
     keeps_failing: bool = False
     #: the name of the snapshot that the target has stored

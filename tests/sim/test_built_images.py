@@ -170,18 +170,6 @@ def test_a_manager_passes_a_large_upload_on_if_it_has_the_memory(
     assert bool(saved) == bool(exports)
 
 
-def test_a_node_before_0_5_gets_a_plain_archive(
-    swarm: Hosts, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    image = swarm.load("web", BASE)
-    monkeypatch.setattr(
-        built, "Wanted", lambda image, chains, **_: {"image": image, "chains": chains}
-    )
-    monkeypatch.setattr(built, "decompress", lambda chunks: chunks)
-    monkeypatch.delattr(SimEngine, "save_image")
-    assert swarm.run("shop_a", image, swarm.world.machines[1]).is_running
-
-
 @pytest.fixture
 def slow_copies(monkeypatch: pytest.MonkeyPatch) -> list[int]:
     """Each copy takes 100 s.  For each that has begun, the number of layers that its receiver had."""

@@ -10,11 +10,9 @@ import pytest
 from swarmd.agent.node_local import LocalNetworks
 from swarmd.dataplane.standalone import StandaloneLoop, StandalonePorts
 from swarmd.errors import (
-    ErrorCode,
     InvalidArgumentError,
     NoLeaderError,
     NotPermittedError,
-    PreconditionError,
     UnavailableError,
 )
 from swarmd.model.ids import NetworkID, NodeID, TaskID
@@ -207,9 +205,6 @@ async def test_a_refusal_is_the_answer_and_no_answer_becomes_one() -> None:
     async with node.running():
         node.refusals = [NotPermittedError("not manually attachable")]
         with pytest.raises(NotPermittedError):
-            await node.loop.attach("net")
-        node.refusals = [NotPermittedError("no such call").with_code(ErrorCode.UNKNOWN_CALL)]
-        with pytest.raises(PreconditionError, match="upgrade all managers first"):
             await node.loop.attach("net")
         node.refusals = [UnavailableError("no leader")] * 1000
         with pytest.raises(UnavailableError, match="attaching to network failed: no leader"):

@@ -6,14 +6,13 @@ import pytest
 from msgspec.structs import replace
 
 from swarmd.api.writes import node as node_writes
-from swarmd.errors import PreconditionError
 from swarmd.model.cluster import HOUR
 from swarmd.model.settings import home_label
 from swarmd.model.spec import Mount, ServiceSpec
 from swarmd.model.storage.data_labels import old_copy_label
 from swarmd.model.storage.operation import Action, Backup, Mode, Phase
 from swarmd.model.storage.volumes import SHARED_HOME
-from swarmd.store.entry import Delete, Kind, PutCluster, PutOperation
+from swarmd.store.entry import Delete, Kind, PutOperation
 from swarmd.volumes.requests import queued
 from swarmd.volumes.schedule import due
 from tests.unit.dispatcher.scheduler.helpers.relations import Checked
@@ -108,14 +107,3 @@ def test_a_loss_that_protects_nothing_is_forgotten() -> None:
     cluster.commit(Delete(kind=Kind.NODE, id=cluster.old))
     cluster.tidy()
     assert not cluster.tables.losses()
-
-
-def test_beside_older_managers_nothing_is_recorded_and_no_backup_is_passed_over() -> None:
-    cluster = Moved()
-    cluster.commit(PutCluster(record=replace(cluster.tables.cluster, feature_level=8)))
-    cluster.deploy(with_volume())
-    cluster.remove_node(cluster.home)
-    assert (places(cluster), cluster.tables.losses()) == ({1: cluster.fresh}, {})
-    cluster.record_backup()
-    with pytest.raises(PreconditionError, match=r"until all managers are upgraded.*--lost"):
-        cluster.remove_node(cluster.fresh)

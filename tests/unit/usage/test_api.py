@@ -38,7 +38,7 @@ async def test_latency_is_that_of_all_nodes_answers_together() -> None:
     assert found["OOMKills"] == [0, 0, 2]
 
 
-async def test_older_nodes_do_not_claim_that_nothing_failed() -> None:
+async def test_nodes_that_count_no_answers_do_not_claim_that_nothing_failed() -> None:
     assert (await describe(Series(cores=[1], requests=[5])))["Errors"] == []
 
 
