@@ -4,14 +4,14 @@
 PYTHON ?= python3
 VENV ?= .venv
 BIN = $(VENV)/bin
-# The package bundles the distribution's Python, as one that a host builds does.  The tests use it as their second Python.
+# The package bundles the distribution's Python, as one that a host builds does.
 PACKAGE_PYTHON ?= /usr/bin/python3
 PACKAGE_VENV ?= .venv-package
 # The latest release.
 RELEASED = 6bb5cd7c
 
 .PHONY: demo demo-down package package-arm64 release releasable docs
-.PHONY: check quick-tests test test-all test-tools second-python booted lint lint-workflows report seeds setup system clean
+.PHONY: check quick-tests test test-all test-tools booted lint lint-workflows report seeds setup system clean
 
 demo: system setup
 	@$(MAKE) --silent $(BIN)/restic || echo "demo: to back up volumes, install restic 0.17.1 or newer yourself" >&2
@@ -30,7 +30,7 @@ dist/built: $(PACKAGE_VENV)/bin/restic tools/package $(shell find swarmd packagi
 	@touch $@
 
 # The same for arm64, on another architecture, under emulation.
-package-arm64: second-python
+package-arm64: $(PACKAGE_VENV)/bin/restic
 	@tools/system arm64
 	tools/package-arm64 $(PACKAGE_VENV) dist
 
@@ -55,8 +55,7 @@ check: setup
 	@$(MAKE) --no-print-directory --jobs=2 lint quick-tests
 
 # AREA=TEXT: only the files whose path contains it.  RECORD=1: write tests/durations.json.
-# ALSO=PYTHON: also run most unit tests and a few seeds with that Python.
-SUITE = $(BIN)/python -m tools.suite $(AREA:%=--area %) $(ALSO:%=--also %) $(if $(RECORD),--record)
+SUITE = $(BIN)/python -m tools.suite $(AREA:%=--area %) $(if $(RECORD),--record)
 
 quick-tests: setup
 	$(SUITE) --tier quick
@@ -66,11 +65,9 @@ test: system setup .engine/bin/docker-compose
 
 # SHARD=N: only that shard of the slow tests, with the smoke tier and the upgrade from the release.
 # Files that have passed for this source do not run again.  FRESH=1: forget them first.
-test-all: ALSO = $(PACKAGE_VENV)/bin/python
-test-all: test-tools second-python
+test-all: test-tools
 	$(SUITE) --remember $(if $(FRESH),--fresh) $(SHARD:%=--shard %)
 
-second-python: $(PACKAGE_VENV)/bin/restic
 $(PACKAGE_VENV)/bin/restic: pyproject.toml requirements.lock tools/get-restic
 	@PYTHON="$(PACKAGE_PYTHON)" tools/system python
 	PYTHON="$(PACKAGE_PYTHON)" tools/setup $(PACKAGE_VENV)

@@ -40,9 +40,6 @@ _SLOWEST = 20
 _NICENESS = 10
 #: Runs that end together remove the same old temporary folders, and the slower one warns.
 _ALLOW_CLEANUP_RACE = "-Wdefault:(rm_rf) error:pytest.PytestWarning"
-_SEEDS_TEST = "tests/sim/test_seeds.py::test_what_was_broken_and_healed_is_well"
-#: The second Python runs so many seeds, and with a shard one of them.
-_SECOND_SEEDS = 3
 _INTERRUPTIONS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 
@@ -62,7 +59,7 @@ Stage = Sequence[Group]
 
 
 class _Outcome(NamedTuple):
-    """What has become of the tests of one Python."""
+    """What has become of the tests."""
 
     results: list[Result]
     #: tests that were collected and have no result
@@ -84,25 +81,23 @@ def main() -> int:
         shutil.rmtree(memory.FOLDER)
     fingerprints = _take_fingerprints() if args.remember else {}
     with tempfile.TemporaryDirectory() as scratch:
-        notes = (Path(scratch, "first"), Path(scratch, "second"))
-        for folder in notes:
-            folder.mkdir()
-            (folder / sharing.FINGERPRINTS).write_text(json.dumps(fingerprints))
-        suite = Suite(stop_files=[folder / sharing.STOP for folder in notes])
-        asyncio.run(suite.run(*_Planner(args, *notes).plan()))
+        notes = Path(scratch)
+        (notes / sharing.FINGERPRINTS).write_text(json.dumps(fingerprints))
+        suite = Suite(stop_files=[notes / sharing.STOP])
+        asyncio.run(suite.run(*_Planner(args, notes).plan()))
         _tell("the slowest tests, with their setup and teardown:")
-        for seconds, name in sharing.slowest(notes[0], _SLOWEST):
+        for seconds, name in sharing.slowest(notes, _SLOWEST):
             print(f"{seconds:7.1f} s  {name}")
-        outcomes = [_read_outcome(folder) for folder in notes]
-    broken = _find_broken_parts(suite, outcomes)
+        outcome = _read_outcome(notes)
+    broken = _find_broken_parts(suite, outcome)
     if fingerprints:
         _forget_what_is_in_doubt(fingerprints, [file for _, files in broken for file in files])
     if args.record:
-        tiers.save_durations(_sum_durations(outcomes[0], is_shard=bool(args.shard)))
+        tiers.save_durations(_sum_durations(outcome, is_shard=bool(args.shard)))
     troubles = [trouble for trouble, _ in broken]
     if suite.interrupted.is_set():
         troubles.append("the run was interrupted")
-    return 0 if _conclude(args, outcomes, troubles) else 1
+    return 0 if _conclude(args, outcome, troubles) else 1
 
 
 def _parse_args() -> argparse.Namespace:
@@ -112,7 +107,6 @@ def _parse_args() -> argparse.Namespace:
     add("--quick", action="append_const", dest="tier", const=Tier.QUICK, help="--tier quick")
     add("--shard", choices=[*map(str, SHARDS), "auto"], help="run it, smoke and upgrade")
     add("--area", default="", help="run only the files whose path contains this text")
-    add("--also", metavar="PYTHON", help="also run most unit tests and some seeds with this Python")
     add("--record", action="store_true", help="write the durations to tests/durations.json")
     add("--remember", action="store_true", help="leave out the files that have passed before")
     add("--fresh", action="store_true", help="first forget all that has passed")
@@ -154,29 +148,25 @@ def _read_outcome(notes: Path) -> _Outcome:
     return _Outcome(results, expected - {result.test for result in results}, parts)
 
 
-def _find_broken_parts(suite: "Suite", outcomes: Sequence[_Outcome]) -> list[tuple[str, list[str]]]:
+def _find_broken_parts(suite: "Suite", outcome: _Outcome) -> list[tuple[str, list[str]]]:
     """Describe each part that has ended badly although none of its tests has; add its files."""
     if suite.interrupted.is_set():
         return []
-    notes = {
-        name: (part, outcome.list_unfinished_files())
-        for outcome in outcomes
-        for name, part in outcome.parts.items()
-    }
+    unfinished = outcome.list_unfinished_files()
     broken = []
     for command, status in suite.statuses:
-        part, unfinished = notes.get(command.part, (sharing.Part([], [], has_ended=False), set()))
+        part = outcome.parts.get(command.part, sharing.Part([], [], has_ended=False))
         if (status or not part.has_ended) and unfinished.isdisjoint(part.files):
             how = f"with status {status}" if status else "early"
             broken.append((f"this part ended {how}: {shlex.join(command.argv)}", part.files))
     return broken
 
 
-def _conclude(args: argparse.Namespace, outcomes: Sequence[_Outcome], troubles: list[str]) -> bool:
+def _conclude(args: argparse.Namespace, outcome: _Outcome, troubles: list[str]) -> bool:
     """Print the last lines, in which each trouble counts as a failure.  Return whether all passed."""
-    results = [result for outcome in outcomes for result in outcome.results]
+    results = outcome.results
     failed = sorted(result.test for result in results if result.has_failed)
-    missing = sum(len(outcome.missing) for outcome in outcomes)
+    missing = len(outcome.missing)
     remembered = sum(result.is_remembered for result in results)
     if not results:
         troubles = troubles or ["no test has run: check the area and the shard"]
@@ -211,16 +201,15 @@ def _sum_durations(outcome: _Outcome, *, is_shard: bool) -> tiers.Durations:
 class _Planner:
     """Says which commands run, and which of them at once."""
 
-    def __init__(self, args: argparse.Namespace, notes: Path, second_notes: Path) -> None:
+    def __init__(self, args: argparse.Namespace, notes: Path) -> None:
         self._args = args
         self._notes = notes
-        self._second_notes = second_notes
         self._numbers = itertools.count(1)
 
     def plan(self) -> list[Stage]:
         """Return the stages, in their order."""
         if self._args.tier == [Tier.QUICK]:
-            return [[[self._plan_rest()], [*self._plan_second_python(), self._plan_rest()]]]
+            return [[[self._plan_rest()], [self._plan_rest()]]]
         real, compat, benchmarks = ENGINE_FOLDERS
         booting = [file for file in tiers.list_booting_files(Path.cwd()) if self._args.area in file]
         (self._notes / "not-booting").write_text("\n".join(f"--ignore={file}" for file in booting))
@@ -233,7 +222,7 @@ class _Planner:
             [plan_engines(real), self._plan_rest()],
             [plan_engines(benchmarks, "y"), plan_engines(real, "y"), self._plan_rest()],
             [plan_engines(compat), plan_engines(real, "z")],
-            [computing, *self._plan_second_python(), self._plan_rest()],
+            [computing, self._plan_rest()],
         ]
         if not booting:
             return [together]
@@ -248,40 +237,22 @@ class _Planner:
         selection = [*(f"--tier={tier}" for tier in self._args.tier), f"--area={self._args.area}"]
         if self._args.shard:
             selection.append(f"--shard={self._args.shard}")
-        command = self._plan_pytest(sys.executable, self._notes, *selection, *arguments)
+        command = self._plan_pytest(*selection, *arguments)
         if not lab:
             return command
         name = os.environ.get("SWARMD_TEST_LAB", "test")[:6]
         return command._replace(argv=("env", f"SWARMD_TEST_LAB={lab}{name}", *command.argv))
 
-    def _plan_second_python(self) -> list[Command]:
-        args = self._args
-        if not args.also:
-            return []
-        root = Path.cwd()
-        shards = tiers.assign_shards(tiers.list_test_files(root), tiers.load_durations())
-        files = [
-            file
-            for file, shard in sorted(shards.items())
-            if file.startswith("tests/unit/") and args.area in file and args.shard in (None, shard)
-        ]
-        if not files:
-            return []
-        listed = self._second_notes / "files"
-        listed.write_text("\n".join(files))
-        options = ("-q", "-p", "tests.few_swarms", f"@{listed}")
-        seeds = [args.shard % _SECOND_SEEDS] if args.shard else range(_SECOND_SEEDS)
-        simulations = [f"{_SEEDS_TEST}[seed {seed}]" for seed in seeds]
-        simulating = self._plan_pytest(args.also, self._second_notes, "-q", *simulations)
-        return [
-            self._plan_pytest(args.also, self._second_notes, *options),
-            simulating._replace(gives_way=True),
-        ]
-
-    def _plan_pytest(self, python: str, notes: Path, *arguments: str) -> Command:
+    def _plan_pytest(self, *arguments: str) -> Command:
         part = str(next(self._numbers))
-        options = ("-p", "tools.sharing", f"--share={notes}", f"--part={part}", _ALLOW_CLEANUP_RACE)
-        return Command((python, "-m", "pytest", *options, *arguments), part=part)
+        options = (
+            "-p",
+            "tools.sharing",
+            f"--share={self._notes}",
+            f"--part={part}",
+            _ALLOW_CLEANUP_RACE,
+        )
+        return Command((sys.executable, "-m", "pytest", *options, *arguments), part=part)
 
 
 class Suite:

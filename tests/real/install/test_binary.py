@@ -20,7 +20,7 @@ from tests.real.receivers import mail_server, webhook
 from tests.unit.console.parts import Daemon, Page
 from tools.lab.lab import Lab
 
-pytestmark = pytest.mark.real
+pytestmark = [pytest.mark.real, pytest.mark.upgrade]
 
 #: Ubuntu 22.04's; Debian 12 and whatever came later have more.
 GLIBC = (2, 35)
