@@ -78,7 +78,6 @@ class ErrorCode(StrEnum):
     TUNNEL_NEEDED = "tunnel-needed"
     UNKNOWN_CALL = "unknown-call"
     UNREACHABLE = "unreachable"
-    UPGRADING = "upgrading"
     VOLUME_IN_USE = "volume-in-use"
 
 

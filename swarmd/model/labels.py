@@ -9,8 +9,8 @@ SERVICE_NAME_LABEL = "com.docker.swarm.service.name"
 TASK_NAME_LABEL = "com.docker.swarm.task.name"
 #: This is defined here, not in `settings`, because `spec` reads it and `settings` imports `spec`.
 ONE_SHOT_LABEL = "swarmd.one-shot"
-#: The bytes by which the labels of routes, probes and canaries can be found in encoded JSON.  Older
-#: managers would ignore these labels.
+#: The bytes by which the labels of routes, probes and canaries can be found in encoded JSON.
+#: Docker's engine would store and ignore these labels.
 TRAFFIC_LABELS = (b'"swarmd.route', b'"swarmd.ready"', b'"swarmd.live"', b'"swarmd.canary')
 
 

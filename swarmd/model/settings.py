@@ -345,7 +345,7 @@ BACKUP_SECRET = _define(
     of="swarm",
 )
 #: The bytes by which the next three labels, and the container label `swarmd.api`, can be found in
-#: encoded JSON.  Older managers ignore these labels.
+#: encoded JSON.  Docker's engine would store and ignore these labels.
 API_LABELS = b'"swarmd.api'
 API_LISTEN = _define(
     "swarmd.api-listen",

@@ -90,44 +90,31 @@ def test_an_error_that_is_its_own_cause_has_its_message() -> None:
     assert error.advice == ("no", ())
 
 
-#: As version 0.3.0 words them, in part cut short.
-RELEASED = {
-    "page not found": "unknown-call",
+#: As Docker words them, in part cut short.  The first is from a manager before 0.4.
+WITHOUT_CODE = {
     "nobody may call dispatcher.attach": "unknown-call",
-    "invalid JSON: Invalid enum value 'import' - at `$.Action`": "unknown-call",
-    "the leader's swarmd is too old for this request: upgrade all managers": "too-old",
-    "rpc error: code = FailedPrecondition desc = the swarmd of these managers is too old": "too-old",
-    "the last manager that was too old for runs has just been upgraded": "upgrading",
     "rpc error: code = Unknown desc = update out of sequence": "out-of-sequence",
-    "swarmd does not run: the port is taken": "not-running",
-    "stack shop not found": "stack-not-found",
-    "a container on h1 has volume data: remove it first": "volume-in-use",
-    "node n2 was removed from the swarm": "node-removed",
-    "node n2 is a worker now: it may not call api.forward": "node-demoted",
     "could not find the system's IP address": "address-needed",
     "invalid join token": "invalid-join-token",
     "A valid join token is necessary to join this cluster": "invalid-join-token",
     "remote CA does not match fingerprint. Expected: 0": "invalid-join-token",
-    "h1:2377 does not answer": "unreachable",
     "The only way to restore a swarm that has lost consensus is": "quorum-at-risk",
     "service page not found": "unknown",
     "secret password was removed from the swarm": "unknown",
 }
 
 
-@pytest.mark.parametrize(("message", "code"), RELEASED.items())
-def test_an_older_daemon_or_leader_is_understood_by_its_message(message: str, code: str) -> None:
+@pytest.mark.parametrize(("message", "code"), WITHOUT_CODE.items())
+def test_a_daemon_without_codes_is_understood_by_its_message(message: str, code: str) -> None:
     forwarded = raised_by(Error(id=1, code="SwarmError", message=message, details={}))
     assert http.ApiError(500, message).code == receive(forwarded).code == code
 
 
-@pytest.mark.parametrize(
-    "answer",
-    [
-        {"Body": {"message": "no"}, "Code": "not-permitted", "MissingGrants": ["a=b c", "port=80"]},
-        {"Body": {"message": "no:\n  A needs the grant 'a=b c'\n  B needs the grant port=80\nAsk"}},
-    ],
-)
-def test_a_refused_plan_lists_the_missing_grants(answer: http.Json) -> None:
+def test_a_refused_plan_lists_the_missing_grants() -> None:
+    answer = {
+        "Body": {"message": "no"},
+        "Code": "not-permitted",
+        "MissingGrants": ["a=b c", "port=80"],
+    }
     error = planned._merge_refusals([{"Status": 403, **answer}])
     assert error.missing_grants == ("a=b c", "port=80")

@@ -4,7 +4,6 @@ import logging
 
 import pytest
 
-from swarmd.cli.commands.swarm import manage
 from swarmd.model.spec import SECOND
 from swarmd.ports.dns_zones import NameFacts
 from swarmd.routes import dns_challenges
@@ -308,13 +307,6 @@ def test_secrets_that_would_pass_the_login_and_do_harm_are_refused(shop):
     shop.ok(f"{BY_DNS} --acme-dns www.a.test=cloud --acme-dns b.test=cname")
     shop.ok(f"secret create -l com.docker.stack.namespace=shop shop_dns {shop.folder}/secret")
     assert "stack shop can read" in shop("swarm update --acme-dns-secret shop_dns").err
-
-
-def test_the_command_sends_no_zones_to_an_older_swarm(shop, monkeypatch):
-    monkeypatch.setattr(manage, "DNS_CHALLENGE_LEVEL", shop.view.cluster.feature_level + 1)
-    assert "upgrade all managers" in shop(BY_DNS).err
-    assert "swarmd.acme-dns" not in shop.view.cluster.spec.labels
-    shop.ok("swarm update --acme-dns=")
 
 
 def test_a_challenge_may_be_a_zone_of_its_own(shop):
