@@ -107,8 +107,9 @@ class ClientFacts:
         return post_with_retry(self.client, target, msgspec.to_builtins(query), {"node": node_id})
 
     def find_installations(self, stack: str) -> answers.Installations:
-        answer = self.client.get(path("swarmd", "stacks", stack, "installations"))
-        return cast("answers.Installations", answer)
+        # If the caller is limited to other stacks, a later refusal names its rights.
+        answer = self.client.find(path("swarmd", "stacks", stack, "installations"))
+        return cast("answers.Installations", answer or {"Installations": {}, "Missing": {}})
 
     def watch_installations(self, stack: str) -> Iterator[answers.Installations]:
         find = functools.partial(self.find_installations, stack)

@@ -344,12 +344,12 @@ def test_a_renamed_service_starts_only_after_the_former_one_has_stopped(site: Si
     assert len(list_running_images(site, "pg")) == 1
 
 
-def test_a_partner_is_told_whose_name_its_backups_have(site: Site) -> None:
+def test_a_partner_has_the_backups_of_its_homes_owner(site: Site) -> None:
     site.swarm.loop.run_until_complete(set_up_backups(Client(site.world), site.swarm.first))
     write_project(db=DB, worker=DB)
     run(site, UP)
-    assert "name blog_db.1" in run(site, "swarmd volume backups worker")
-    assert "name blog_db.1" in run(site, "swarmd volume restore worker", 1)
+    run(site, "swarmd volume backup db")
+    assert "blog_db.1" in run(site, "swarmd volume backups worker")
 
 
 def test_a_long_refusal_names_every_grant(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -12,7 +12,6 @@ from tests.unit.cli.canned import Answer
 from tests.unit.cli.conftest import Cli
 from tests.unit.cli.objects import node
 
-NO_INSTALLATIONS = {"Installations": {}, "Missing": {}}
 HOMES = "POST /swarmd/stacks/shop/homes"
 FILE = """
 services:
@@ -34,7 +33,6 @@ def project(cli: Cli, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     cli.answers({"GET /swarmd/volumes": {"Volumes": [], "Missing": []}})
     cli.answers({"POST /swarmd/stacks/shop/pull": {"Nodes": []}})
     cli.answers({"GET /swarmd/versions": {"FeatureLevel": OLDEST_LEVEL, "Nodes": {}}})
-    cli.answers({"GET /swarmd/stacks/shop/installations": NO_INSTALLATIONS})
 
 
 def deleted(cli: Cli) -> list[str]:
@@ -87,7 +85,6 @@ def test_a_dry_run_refuses_a_build_without_its_sources(cli: Cli, build: str, wor
 
 def test_a_folder_with_a_long_name_is_refused_with_the_way_out(cli: Cli) -> None:
     Path("compose.yaml").write_text(f"name: {'x' * 60}\nservices: {{web: {{image: a}}}}")
-    cli.answers({f"GET /swarmd/stacks/{'x' * 60}/installations": NO_INSTALLATIONS})
     assert "give the stack a shorter name" in cli("up").err
 
 
