@@ -49,11 +49,10 @@ class Pull(_Tagged, frozen=True, kw_only=True):
     #: whether the digest or id in `image` comes from the spec itself, and not from a worker
     is_pinned: bool = False
     #: the disk usage, in percent, above which the image is removed once it is unneeded; 0 selects
-    #: the default, which on a node below `DISK_LEVEL` is never to remove it
+    #: the default
     prune_at: int = 0
-    #: a node below `ROLLOUT_LEVEL` ignores it
     policy: PullPolicy = PullPolicy.ALWAYS
-    #: see `StoredSpec.shared_image`; a node below `HELD_IMAGES_LEVEL` ignores it
+    #: see `StoredSpec.shared_image`
     shared_image: str = ""
 
     def __repr__(self) -> str:

@@ -8,7 +8,7 @@ import msgspec
 
 from swarmd.defaults import TUNNEL_PORT
 from swarmd.model.containers.docker_socket import HeldSocket
-from swarmd.model.features import FIRST_LEVEL
+from swarmd.model.features import OLDEST_LEVEL
 from swarmd.model.node import (
     EncryptionSwitch,
     EngineDescription,
@@ -38,7 +38,7 @@ class NodeFacts(msgspec.Struct, frozen=True, kw_only=True):
     #: the subnets of the host's own interfaces
     subnets: tuple[str, ...] = ()
     #: the feature level of this swarmd, which tells the leader what tasks the node can run
-    feature_level: int = FIRST_LEVEL
+    feature_level: int = OLDEST_LEVEL
     #: the public WireGuard key; empty if this node cannot encrypt
     tunnel_key: str = ""
     tunnel_port: int = TUNNEL_PORT

@@ -16,7 +16,7 @@ class RegistryCredentials:
 
     def __init__(self, with_credentials: Iterable[ServiceID] = ()) -> None:
         self._credentials: dict[ServiceID, str] = {}
-        #: service → the registry that its credentials are for; an older manager names none
+        #: service → the registry that its credentials are for
         self._registries: dict[ServiceID, str] = {}
         #: services that need credentials, whether or not they are here
         self._with_credentials = dict.fromkeys(with_credentials)

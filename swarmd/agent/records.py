@@ -68,7 +68,7 @@ class SavedLeases(Record, frozen=True, kw_only=True):
     cluster_id: ClusterID
     leases: Leases
     renewed_at: Timestamp
-    #: the clock of `renewed_at`; version 0.3 wrote none
+    #: the clock of `renewed_at`, if it is known
     origin: ClockOrigin | None = None
     #: the leases whose fences were all written
     fence_ids: tuple[str, ...] = ()

@@ -39,8 +39,7 @@ from swarmd.ports import Random, Timestamp
 
 log = logging.getLogger(__name__)
 
-#: The maximum number of statuses in a session request.  A leader of feature level 7 refuses a
-#: request above 256 KiB.
+#: The maximum number of statuses in a session request.  The others follow in a report.
 _MAX_STATUSES_IN_REQUEST = 500
 
 T = TypeVar("T")

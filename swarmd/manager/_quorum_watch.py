@@ -163,10 +163,7 @@ class QuorumWatch:
         return all(results)
 
     async def _ask_managers(self, view: View, raft_ids: Sequence[str]) -> list[_WatchStatus]:
-        """Ask the other managers whom they have notified.
-
-        A manager before 0.5 does not answer, but it sends no alarms either.
-        """
+        """Ask the other managers whom they have notified."""
         answers = []
         for manager in managers_of(view):
             if manager.raft_id not in raft_ids:

@@ -16,7 +16,6 @@ from msgspec.structs import replace
 from swarmd.errors import NotFoundError, ProgramError, UnavailableError
 from swarmd.lib.bell import Bell
 from swarmd.model.deployment.branch import CommitState, FollowedBranch
-from swarmd.model.features import PROJECTS_LEVEL
 from swarmd.model.ids import RequestID
 from swarmd.model.payload import unseal
 from swarmd.model.spec import SECOND
@@ -26,7 +25,7 @@ from swarmd.ports.follower import FollowerJob, FollowerResult
 from swarmd.routes.secrets import find_secret
 from swarmd.stacks.branches import list_followed, with_branch
 from swarmd.stacks.commits import is_due, judge_commit, note_head, note_sent
-from swarmd.store.entry import Change, Kind, PutCluster, level_of
+from swarmd.store.entry import Change, Kind, PutCluster
 from swarmd.store.sequencer import Write
 from swarmd.store.store import Store
 from swarmd.store.view import View
@@ -123,7 +122,7 @@ class _Poller:
             credentials=self._read_secret(branch.spec.git_secret),
             variables=self._read_secret(branch.spec.env_secret) if commit else b"",
             fingerprint=branch.commit.fingerprint if branch.commit else "",
-            is_cautious=_can_hold(self._store.glance()) and commit != branch.approved_commit,
+            is_cautious=commit != branch.approved_commit,
         )
         timeout_s = _DEPLOY_TIMEOUT_S if commit else _LOOKUP_TIMEOUT_S
         try:
@@ -158,15 +157,9 @@ class _Poller:
             await self._store.write(write)
 
 
-def _can_hold(view: View) -> bool:
-    """Whether a commit may be held for approval, which all managers must be able to store."""
-    return level_of(view.cluster) >= PROJECTS_LEVEL
-
-
-def _note_result(result: FollowerResult, view: View, branch: FollowedBranch) -> FollowedBranch:
-    fingerprint = result.fingerprint if _can_hold(view) else ""
-    is_held = result.is_held and _can_hold(view)
-    return note_sent(branch, _shorten(result.refusal), is_held=is_held, fingerprint=fingerprint)
+def _note_result(result: FollowerResult, _view: View, branch: FollowedBranch) -> FollowedBranch:
+    refusal = _shorten(result.refusal)
+    return note_sent(branch, refusal, is_held=result.is_held, fingerprint=result.fingerprint)
 
 
 def _shorten(text: str) -> str:

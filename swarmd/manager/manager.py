@@ -15,7 +15,6 @@ from swarmd.dataplane.withdrawal_delivery import Mailboxes
 from swarmd.dispatcher.nodes import left
 from swarmd.dispatcher.server import Dispatcher
 from swarmd.errors import NoLeaderError, NotFoundError, NotPermittedError, SwarmError
-from swarmd.images.pre_pull import planned_nodes
 from swarmd.images.sources import Search, answer_needed, find_source, send_image
 from swarmd.manager._lease_relay import LeaseRelay
 from swarmd.manager._quorum_watch import QuorumWatch
@@ -505,13 +504,8 @@ class Manager:
     async def _list_pre_pull_nodes(self, key: SpecKey) -> Sequence[str]:
         if self.leading is not None:
             return self.leading.pre_pulls.planned(key)
-        view = self.store.view()
         request = pack(Search(version=key))
-        try:
-            return unpack(await self.call_leader(methods.PRE_PULL_NODES, request), list[str])
-        except NotPermittedError:  # an older leader does not have this call
-            service_id, _ = key
-            return list(await planned_nodes(view, view.services()[service_id], self.store.now()))
+        return unpack(await self.call_leader(methods.PRE_PULL_NODES, request), list[str])
 
     async def _enlist(self, peer: Peer, payload: bytes) -> bytes:
         if self.leading is None:

@@ -13,14 +13,12 @@ from collections.abc import Callable, Sequence
 
 from swarmd.errors import PreconditionError, SwarmError
 from swarmd.model.base import Record
-from swarmd.model.features import CLOCKS_LEVEL
 from swarmd.model.spec import SECOND
 from swarmd.peers import methods
 from swarmd.peers.pool import ConnectionPool
 from swarmd.ports import Clock, Peer, Seconds, Timestamp
 from swarmd.raft.member import RaftDriver
 from swarmd.store.clock import choose_start, find_agreed_offset, find_median_offset
-from swarmd.store.entry import level_of
 from swarmd.store.find import managers_of
 from swarmd.store.store import Store
 from swarmd.wire.packed import pack, unpack
@@ -70,16 +68,14 @@ class Timekeeper:
             elif time.is_synchronized:
                 await self._poll(self._list_peers())
                 time.slew(self.read_reference(), self._clock.monotonic())
-            is_urgent = not time.is_synchronized and self._can_all_answer()
-            await asyncio.sleep(_RETRY_INTERVAL_S if is_urgent else _POLL_INTERVAL_S)
+            await asyncio.sleep(_POLL_INTERVAL_S if time.is_synchronized else _RETRY_INTERVAL_S)
 
     async def synchronize(self) -> None:
         """Implement `TimeSource.synchronize`."""
         if self._store.time.is_synchronized:
             return
         peers = self._list_peers()
-        max_attempts = _MAX_START_ATTEMPTS if self._can_all_answer() else 1
-        for attempt in range(max_attempts):
+        for attempt in range(_MAX_START_ATTEMPTS):
             if attempt:
                 await asyncio.sleep(_RETRY_INTERVAL_S)
             await self._poll(peers, until=self._is_time_known)
@@ -153,10 +149,6 @@ class Timekeeper:
             if (took_s := self._clock.monotonic() - began) <= _CALL_TIMEOUT_S:
                 return unpack(answer, ClockReading), began + took_s / 2
         return None
-
-    def _can_all_answer(self) -> bool:
-        """Whether all managers are new enough to know the call for their clocks."""
-        return level_of(self._store.glance().cluster) >= CLOCKS_LEVEL
 
     def _list_peers(self) -> list[str]:
         """Return the addresses of the other voters.

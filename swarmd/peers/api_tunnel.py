@@ -25,10 +25,8 @@ from swarmd.ports import Connection, Peer, Seconds
 _CHUNK_BYTES = 256 * 1024
 #: The start of the error message if no connection can be made.  The reason follows it.
 UNREACHED = "the node of this container cannot be reached: "
-#: The reason given when a node closes the connection silently, as one without tunnels does.
-_OLDER_NODE_REASON = (
-    "its swarmd is older than this one, or is stopping: try again after its upgrade"
-)
+#: The reason given when a node closes the connection silently.
+_CLOSED_REASON = "its swarmd is stopping: try again when it is back"
 #: The interval at which the connecting manager's role is checked again.
 _ROLE_CHECK_INTERVAL_S: Seconds = 1.0
 #: The allowed starts of a node's answer.  Redirects are excluded, because a client would follow one
@@ -80,7 +78,7 @@ class ApiTunnels:
                 # The node's first frame is empty if it accepts, and otherwise says why it does not.
                 refusal = (await connection.receive()).decode(errors="replace")
             except ConnectionError:
-                refusal = _OLDER_NODE_REASON
+                refusal = _CLOSED_REASON
             if refusal:
                 connection.close()
                 raise UnavailableError(refusal)

@@ -16,15 +16,14 @@ There are three sources, which may disagree, for example after the managers were
   `model.storage.volume_record`).
 
 A host's memory can keep a slot from starting, and can point to another node.  But whether a task may
-start there is decided by the stamps.  The memory decides alone only where there are no stamps: on a
-node with an older swarmd, and for a slot without a kept volume, such as one with a bind mount.
+start there is decided by the stamps.  The memory decides alone only where there are no stamps: for
+a slot without a kept volume, such as one with a bind mount.
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from enum import Enum, auto
 from typing import NamedTuple
 
-from swarmd.model.features import LOSSES_LEVEL
 from swarmd.model.ids import NO_NODE
 from swarmd.model.node import Node, NodeState
 from swarmd.model.service import Service
@@ -37,7 +36,6 @@ from swarmd.model.storage.volume_record import VolumeRecord
 from swarmd.model.storage.volumes import SHARED_HOME
 from swarmd.model.storage.writers import is_system_path
 from swarmd.ports import Timestamp
-from swarmd.store.entry import level_of
 from swarmd.store.homes import claims, find_binding, find_report, homes_of, list_former_homes
 from swarmd.store.marks import former_home_labels, former_home_mark, with_old_copy
 from swarmd.store.old_copies import find_marked_copies, list_home_members, list_old_volumes
@@ -360,8 +358,6 @@ def was_last_home(view: View, node: Node, label: str) -> bool:
         return node is location.claimant
     if loss := view.losses().get(label):
         return node.id == loss.node_id
-    if level_of(view.cluster) < LOSSES_LEVEL:
-        return False  # a later home may have been removed without a trace
     former_homes = list_former_homes(view, label)
     left_at = {
         former.id: former.home_changes[label].at

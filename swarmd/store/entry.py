@@ -40,8 +40,7 @@ from swarmd.raft.keys import NO_KEY, NO_KEYS, Keys, parted, with_keys
 
 #: The version of the envelope's layout.
 FORMAT = 1
-#: The feature level of the newest records and fields that this code understands.  Level 1 is that
-#: of commit 435c6bd.
+#: The feature level of the newest records and fields that this code understands.
 FEATURE_LEVEL = 12
 #: The maximum size of a msgpack array header.
 ARRAY_HEAD_BYTES = 5
@@ -82,7 +81,7 @@ class _Change(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag_fi
     """One change.  Encoded as an array that begins with its tag.
 
     The kinds of change that the leader's control loop makes by itself have a `reason`, which the
-    history shows.  It is set from `model.features.HISTORY_LEVEL` on.
+    history shows.
     """
 
 
@@ -128,62 +127,62 @@ class PutNetwork(_Change, frozen=True, kw_only=True, tag="w"):
 
 
 class PutSecret(_Change, frozen=True, kw_only=True, tag="z"):
-    """A revision of a secret.  From `model.features.PAYLOADS_LEVEL` on."""
+    """A revision of a secret."""
 
     record: Secret
 
 
 class PutConfig(_Change, frozen=True, kw_only=True, tag="f"):
-    """A revision of a config.  From `model.features.PAYLOADS_LEVEL` on."""
+    """A revision of a config."""
 
     record: Config
 
 
 class PutContainer(_Change, frozen=True, kw_only=True, tag="k"):
-    """A standalone container.  From `model.features.STANDALONE_CONTAINERS_LEVEL` on."""
+    """A standalone container."""
 
     record: StandaloneContainer
 
 
 class PutStackRevision(_Change, frozen=True, kw_only=True, tag="sr"):
-    """A revision of a stack.  From `model.features.STACKS_LEVEL` on."""
+    """A revision of a stack."""
 
     record: StackRevision
 
 
 class PutStackObject(_Change, frozen=True, kw_only=True, tag="so"):
-    """An object version in a stack revision.  From `model.features.STACKS_LEVEL` on."""
+    """An object version in a stack revision."""
 
     record: StackObject
 
 
 class PutExpiry(_Change, frozen=True, kw_only=True, tag="ex"):
-    """The TTL of a stack.  From `model.features.PREVIEWS_LEVEL` on."""
+    """The TTL of a stack."""
 
     record: Expiry
     reason: Reason | None = None
 
 
 class PutHandover(_Change, frozen=True, kw_only=True, tag="ho"):
-    """A take-over or a hand-back.  From `model.features.HANDOVER_LEVEL` on."""
+    """A take-over or a hand-back."""
 
     record: Handover
 
 
 class PutPlan(_Change, frozen=True, kw_only=True, tag="sp"):
-    """A saved plan.  From `model.features.STACKS_LEVEL` on."""
+    """A saved plan."""
 
     record: SavedPlan
 
 
 class PutOperation(_Change, frozen=True, kw_only=True, tag="o"):
-    """An operation on a slot's data.  From `model.features.OPERATIONS_LEVEL` on."""
+    """An operation on a slot's data."""
 
     record: Operation
 
 
 class PutCertificate(_Change, frozen=True, kw_only=True, tag="r"):
-    """A route's certificate.  From `model.features.ROUTES_LEVEL` on."""
+    """A route's certificate."""
 
     record: Certificate
     #: with a reason, it is an event of this service
@@ -192,7 +191,7 @@ class PutCertificate(_Change, frozen=True, kw_only=True, tag="r"):
 
 
 class PutLogin(_Change, frozen=True, kw_only=True, tag="l"):
-    """A login at a registry.  From `model.features.LOGINS_LEVEL` on."""
+    """A login at a registry."""
 
     record: Login
     #: with a reason, it is an event of the swarm
@@ -200,7 +199,7 @@ class PutLogin(_Change, frozen=True, kw_only=True, tag="l"):
 
 
 class PutReceiver(_Change, frozen=True, kw_only=True, tag="nr"):
-    """A receiver of notifications.  From `model.features.RECEIVERS_LEVEL` on."""
+    """A receiver of notifications."""
 
     record: Receiver
     #: with a reason, it is an event of the swarm
@@ -208,35 +207,35 @@ class PutReceiver(_Change, frozen=True, kw_only=True, tag="nr"):
 
 
 class PutLoss(_Change, frozen=True, kw_only=True, tag="lo"):
-    """A slot's loss of its home.  From `model.features.LOSSES_LEVEL` on."""
+    """A slot's loss of its home."""
 
     record: Loss
     reason: Reason | None = None
 
 
 class PutFailover(_Change, frozen=True, kw_only=True, tag="fo"):
-    """The state of a slot's fail-over.  From `model.features.FAILOVER_LEVEL` on."""
+    """The state of a slot's fail-over."""
 
     record: Failover
     reason: Reason | None = None
 
 
 class PutMirror(_Change, frozen=True, kw_only=True, tag="mi"):
-    """The state of a slot's mirror.  From `model.features.MIRROR_LEVEL` on."""
+    """The state of a slot's mirror."""
 
     record: Mirror
     reason: Reason | None = None
 
 
 class PutVolume(_Change, frozen=True, kw_only=True, tag="vo"):
-    """A kept volume.  From `model.features.STAMPS_LEVEL` on."""
+    """A kept volume."""
 
     record: VolumeRecord
     reason: Reason | None = None
 
 
 class PutSlotVolumes(_Change, frozen=True, kw_only=True, tag="sv"):
-    """Where a slot has its local volumes.  From `model.features.SLOT_VOLUMES_LEVEL` on."""
+    """Where a slot has its local volumes."""
 
     record: SlotVolumes
     reason: Reason | None = None

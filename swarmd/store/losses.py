@@ -16,7 +16,6 @@ from collections.abc import Iterable, Iterator, Mapping
 from msgspec.structs import replace
 
 from swarmd.model.cluster import to_logical_time
-from swarmd.model.features import LOSS_FENCES_LEVEL, LOSSES_LEVEL
 from swarmd.model.node import Node, NodeState, PoolState
 from swarmd.model.settings import home_label, home_service
 from swarmd.model.storage.failover import Failover, LostWrites
@@ -27,7 +26,7 @@ from swarmd.model.storage.volume_record import VolumeRecord
 from swarmd.model.storage.volumes import SHARED_HOME
 from swarmd.ports import Timestamp
 from swarmd.store.data_location import find_returned_host, was_last_home, whereabouts
-from swarmd.store.entry import Change, Delete, Kind, PutFailover, PutLoss, level_of
+from swarmd.store.entry import Change, Delete, Kind, PutFailover, PutLoss
 from swarmd.store.homes import homes_of
 from swarmd.store.marks import former_home_labels
 from swarmd.store.view import View
@@ -236,9 +235,7 @@ def record_loss(
     service, number = slot
     # A removed service may be deployed again, and must then find that its data was lost.
     may_be_deployed_again = is_removed and view.service_named(service) is None
-    if level_of(view.cluster) < LOSSES_LEVEL or not (
-        may_be_deployed_again or keeps_data(view, slot)
-    ):
+    if not (may_be_deployed_again or keeps_data(view, slot)):
         return end_loss(view, label)
     earlier = view.losses().get(label)
     binding = node.home_changes.get(label)
@@ -266,8 +263,6 @@ def _find_fence_time(view: View, node: Node, label: str) -> Timestamp:
     record = view.failovers().get(label)
     lease = record.find_enforced_lease(node) if record else None
     if lease is None or not lease.is_short or node.status.state is not NodeState.DOWN:
-        return 0
-    if level_of(view.cluster) < LOSS_FENCES_LEVEL:
         return 0
     return node.status.leased_at + lease.kill_after
 

@@ -14,7 +14,6 @@ from msgspec.structs import replace
 
 from swarmd.model.base import Labels
 from swarmd.model.cluster import to_logical_time
-from swarmd.model.features import HOME_CHANGES_LEVEL
 from swarmd.model.node import Node
 from swarmd.model.storage.data_labels import (
     make_data_labels,
@@ -24,7 +23,6 @@ from swarmd.model.storage.data_labels import (
 )
 from swarmd.model.storage.homes import NO_CHANGES, HomeChange, merged
 from swarmd.ports import Timestamp
-from swarmd.store.entry import level_of
 from swarmd.store.view import View
 
 
@@ -93,8 +91,6 @@ def _with_data_labels(node: Node) -> Node:
 
 def _note_changes(view: View, old: Node, new: Node, now: Timestamp) -> Node:
     """Return the new node, with the time of the change recorded for each home that differs."""
-    if level_of(view.cluster) < HOME_CHANGES_LEVEL:
-        return new
     updates = {
         label: HomeChange(is_home=label in new.homes, at=to_logical_time(view.cluster, now))
         for label in {**old.homes, **new.homes}

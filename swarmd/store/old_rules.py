@@ -29,7 +29,6 @@ from collections.abc import Iterator
 import msgspec
 
 from swarmd.model.cluster import to_logical_time
-from swarmd.model.features import HOME_CHANGES_LEVEL
 from swarmd.model.node import Node
 from swarmd.model.settings import home_label
 from swarmd.model.storage import volume_record
@@ -38,7 +37,7 @@ from swarmd.model.storage.homes import NO_CHANGES, HomeChange, HomeChanges, merg
 from swarmd.model.storage.operation import Action, Phase
 from swarmd.model.storage.volume_record import VolumeRecord
 from swarmd.ports import Timestamp
-from swarmd.store.entry import Change, level_of
+from swarmd.store.entry import Change
 from swarmd.store.homes import claims, find_binding, homes_of
 from swarmd.store.marks import REMEMBERING, with_old_copy
 from swarmd.store.view import View
@@ -75,11 +74,8 @@ def adopt_labels(node: Node) -> Node:
 def recorded_changes(view: View, node: Node) -> HomeChanges:
     """Return the node's home changes according to the records, which its host is told to remember.
 
-    They include the binding of each of its present homes.  The result is empty while an older manager
-    could change a home label without recording the change.
+    They include the binding of each of its present homes.
     """
-    if level_of(view.cluster) < HOME_CHANGES_LEVEL:
-        return NO_CHANGES
     return {**node.home_changes, **{label: find_binding(node, label) for label in node.homes}}
 
 
@@ -89,7 +85,7 @@ def forgotten_changes(view: View, node: Node, remembered: HomeChanges) -> HomeCh
     The records can lose only what happened before the swarm's last restore, or before the node joined.
     A reported change from after that is ignored, so a later decision of the leader always wins.
     """
-    if view.cluster is None or level_of(view.cluster) < HOME_CHANGES_LEVEL:
+    if view.cluster is None:
         return NO_CHANGES
     cutoff = max(view.cluster.begun_at, to_logical_time(view.cluster, node.meta.created_at))
     unknown = newer(remembered, recorded_changes(view, node))

@@ -10,7 +10,6 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from swarmd.model.features import REDO_LEVEL
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.node import Availability, Node, NodeState, PoolState
 from swarmd.model.service import StoredSpec
@@ -122,8 +121,6 @@ def _find_node_obstacle(view: View, home: SavedHome, node: Node) -> str:
     name = node.hostname or node.id
     if home.snapshot and node.pool in (PoolState.NONE, PoolState.UNUSABLE):
         return _describe_failed_pool(node)
-    if home.old_copies and node.feature_level < REDO_LEVEL:
-        return f"{name} runs an older swarmd: upgrade it"
     is_home = home_label(home.service, home.slot) in node.homes
     if not is_home and node.spec.availability is not Availability.ACTIVE:
         return f"{name} takes no tasks: run `swarmd node update --availability active {name}`"

@@ -25,7 +25,6 @@ from swarmd.errors import InvalidArgumentError, SwarmError, UnavailableError
 from swarmd.manager.manager import Manager
 from swarmd.model import node as records
 from swarmd.model.cluster import DEFAULT_ADDR_POOL, Cluster, ClusterSpec, JoinSecrets, Lock
-from swarmd.model.features import LOG_ROTATION_LEVEL
 from swarmd.model.ids import ClusterID, NetworkID, NodeID, RequestID, id_from, id_of
 from swarmd.model.network import IPAMConfig, Network, NetworkSpec
 from swarmd.model.node import Availability, Member, NodeSpec, NodeStatus, Role, limit_availability
@@ -98,7 +97,7 @@ def found(
         subnet_size=founding.subnet_size,
         data_path_port=founding.data_path_port,
         feature_level=FEATURE_LEVEL,
-        rotates_logs=FEATURE_LEVEL >= LOG_ROTATION_LEVEL,
+        rotates_logs=True,
         enforced_encryption=read_encryption(founding.spec.labels),
         lock=next_lock(
             Lock(),

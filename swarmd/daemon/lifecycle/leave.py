@@ -5,6 +5,7 @@ other nodes, stops this node, and removes the swarm's containers, networks and f
 """
 
 import asyncio
+import contextlib
 import logging
 from collections.abc import Callable
 
@@ -14,7 +15,7 @@ from swarmd.agent.loop import leave as agent_leave
 from swarmd.daemon.lifecycle.transfer_leadership import hand_over
 from swarmd.daemon.node_runner import NodeRunner
 from swarmd.daemon.standing import explain_refusal
-from swarmd.errors import EngineError, ErrorCode, SwarmError, UnavailableError
+from swarmd.errors import EngineError, SwarmError, UnavailableError
 from swarmd.gossip.keyring import KEY_BYTES
 from swarmd.model.settings import is_sticky
 from swarmd.model.storage.pool import SNAPSHOTS
@@ -79,12 +80,12 @@ def _list_running_slots(node: Node) -> list[str]:
 async def _ask_leader(node: Node, leave_id: str) -> Departure:
     """Ask the leader for the departure's state.
 
-    Raises UnavailableError if no leader answers, or if its swarmd is too old for this call.
+    Raises UnavailableError if no leader answers.
     """
     try:
         async with asyncio.timeout(_LEADER_TIMEOUT_S):
             while True:
-                try:
+                with contextlib.suppress(SwarmError, ConnectionError):
                     if leader := node.manager_picker.leader:
                         answer = await node.links.call(
                             leader,
@@ -93,9 +94,6 @@ async def _ask_leader(node: Node, leave_id: str) -> Departure:
                             timeout_s=_LEADER_TIMEOUT_S / 2,
                         )
                         return unpack(answer, Departure)
-                except (SwarmError, ConnectionError) as error:
-                    if isinstance(error, SwarmError) and error.code is ErrorCode.UNKNOWN_CALL:
-                        raise UnavailableError("the leader runs an older swarmd") from error
                 await asyncio.sleep(_POLL_INTERVAL_S)
     except TimeoutError as error:
         raise UnavailableError("no leader answers") from error

@@ -14,7 +14,6 @@ from msgspec.structs import replace
 from swarmd.dispatcher.swarm_logins import repository_of
 from swarmd.manager.following.manifests import Comparison, Indexes, add_manifests, drop_unused
 from swarmd.model.cluster import HOUR
-from swarmd.model.features import FOLLOW_IMAGE_LEVEL
 from swarmd.model.names import short_image, tag_of
 from swarmd.model.reason import Cause, Reason
 from swarmd.model.scheduling.schedule import backup_schedule
@@ -23,7 +22,7 @@ from swarmd.model.settings import FOLLOW_IMAGE, updates_image
 from swarmd.model.spec import SECOND
 from swarmd.ports import Timestamp
 from swarmd.ports.registries import RegistryError
-from swarmd.store.entry import Change, PutService, level_of
+from swarmd.store.entry import Change, PutService
 from swarmd.store.view import View
 
 MINUTE = 60 * SECOND
@@ -37,9 +36,8 @@ _MAX_DIGESTS = 20
 
 
 def is_followed(view: View, service: Service) -> bool:
-    """Whether the service follows its tag.  None does while a manager is too old for that."""
-    has_schedule = bool(view.spec(service).labels.get(FOLLOW_IMAGE))
-    return has_schedule and level_of(view.cluster) >= FOLLOW_IMAGE_LEVEL
+    """Whether the service follows its tag."""
+    return bool(view.spec(service).labels.get(FOLLOW_IMAGE))
 
 
 def expand_tag(tag: str) -> str:

@@ -13,12 +13,10 @@ from msgspec.structs import replace
 from swarmd.dispatcher.scheduler.constraints import matches, untolerated
 from swarmd.dispatcher.scheduler.stateful import label_of
 from swarmd.engine.archive import digest_of, list_platforms, pinned_digest, platform_of
-from swarmd.model.features import MANIFESTS_LEVEL
 from swarmd.model.node import Availability, Node
 from swarmd.model.service import Following, Service
 from swarmd.model.settings import is_sticky
 from swarmd.ports.registries import Manifest
-from swarmd.store.entry import level_of
 from swarmd.store.homes import homes_of
 from swarmd.store.view import View
 
@@ -54,7 +52,7 @@ def list_unread(view: View, service: Service, latest: str) -> list[str]:
     """Return the digests whose manifests have to be fetched before `latest` can be judged."""
     state = service.following
     needed = set(_list_architectures(view, service))
-    if state is None or level_of(view.cluster) < MANIFESTS_LEVEL:
+    if state is None:
         return []
     digests = map(pinned_digest, (latest, view.current(service).image_digest, *state.rejected))
     return [

@@ -27,7 +27,6 @@ from swarmd.manager.following.manifests import list_nodes
 from swarmd.manager.following.releases import PullResult, decide_image
 from swarmd.model.deployment.project import is_compose
 from swarmd.model.deployment.rollout import PullPolicy
-from swarmd.model.features import IMAGE_VOLUMES_LEVEL
 from swarmd.model.ids import ServiceID
 from swarmd.model.node import Node
 from swarmd.model.service import Service
@@ -111,11 +110,7 @@ class Puller:
         errors = await self._pull_on_all(nodes, pull)
         if errors and (len(errors) == len(nodes) or not shares_image(current.spec.labels)):
             return PullResult(f"the image could not be pulled on {min(errors)}")
-        # Nodes of 0.3 report no volumes of images, so `up` does not keep any there either.
-        are_all_old = bool(nodes) and all(
-            node.feature_level < IMAGE_VOLUMES_LEVEL for node in nodes
-        )
-        if are_all_old or not is_compose(current.spec):
+        if not is_compose(current.spec):
             return PullResult()
         lookup = replace(pull, policy=PullPolicy.NEVER)
         volumes = await self._read_volumes(nodes, lookup)

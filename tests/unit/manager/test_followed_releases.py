@@ -4,9 +4,8 @@ import pytest
 from msgspec.structs import replace
 
 from swarmd.engine.archive import digest_of
-from swarmd.manager.following import checks, manifests, updates
+from swarmd.manager.following import checks, updates
 from swarmd.manager.following.checks import MINUTE, WINDOW
-from swarmd.model.features import MANIFESTS_LEVEL
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.settings import FOLLOW_IMAGE, STICKY
 from swarmd.model.spec import Placement, Platform
@@ -83,13 +82,6 @@ def test_an_arm_node_takes_the_best_variant():
     indexes = {"old": "amd64=a arm/v7=b arm/v6=c1", "new": "amd64=a arm/v7=b arm/v6=c2"}
     assert not check(make_mixed("armv7l"), **indexes).is_offered
     assert check(make_mixed("armv6l"), **indexes).is_offered
-
-
-def test_no_manifest_is_stored_while_a_manager_is_older(monkeypatch):
-    monkeypatch.setattr(manifests, "level_of", lambda _: MANIFESTS_LEVEL - 1)
-    state = check(make_mixed(), old="amd64=a", new="amd64=a")
-    assert state.pending_since
-    assert not state.manifests
 
 
 @pytest.mark.parametrize(("stack", "waits"), [("shop", True), ("other", False)])

@@ -94,12 +94,6 @@ def test_a_return_to_an_image_rejects_the_later_ones(digest, rejected):
     assert change.record.following.rejected == tuple(rejected)
 
 
-def test_nothing_is_stored_that_an_older_manager_cannot_read(monkeypatch):
-    monkeypatch.setattr(checks, "level_of", lambda _: 8)
-    view, service = make_service()
-    assert not updates.advance(view, replace(service, following=None), at(0))
-
-
 @pytest.mark.parametrize(("pause_s", "minute"), [(-5, 1), (300, 5), (10**12, 1440)])
 def test_a_pause_is_bounded(pause_s, minute):
     (change,) = checks.record_error(make_service()[1], RegistryError("busy", pause_s), at(0))

@@ -93,11 +93,11 @@ async def test_bodies_of_any_size_go_both_ways(tmp_path: Path) -> None:
 
 async def test_a_node_that_cannot_be_asked_is_answered_for(tmp_path: Path) -> None:
     """In the engine's form, so that every client shows the reason."""
-    older, wordless = pair()
+    stopping, wordless = pair()
     wordless.close()
     without, theirs = pair()
     await receive(theirs, str(tmp_path / "nothing.sock"))
-    answers: list[Connection | None] = [None, older, without]
+    answers: list[Connection | None] = [None, stopping, without]
 
     async def dial(node_id: NodeID) -> Connection:
         del node_id
@@ -107,7 +107,7 @@ async def test_a_node_that_cannot_be_asked_is_answered_for(tmp_path: Path) -> No
         return connection
 
     visits = ApiTunnels(dial, tmp_path / "nodes")
-    for reason in ("no route to host", "older than this one", "nothing.sock' cannot be reached"):
+    for reason in ("no route to host", "is stopping", "nothing.sock' cannot be reached"):
         status, message = await asked(visits)
         assert (status, reason in message) == (503, True), message
     visits.close()

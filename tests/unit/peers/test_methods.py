@@ -177,7 +177,7 @@ def told(judge: Trust, who: Peer) -> str:
 
 
 def test_a_worker_that_was_told_nothing_goes_by_the_certificate() -> None:
-    """Its leader is older, or it has just joined."""
+    """It has just joined."""
     fresh = msgspec.structs.replace(IDENTITY, demoted=(), managers=())
     Trust(lambda: fresh, lambda: None, Noon(), Drawer()).judge_manager(
         shown("old", "manager"), "10.0.0.2:2377", ""

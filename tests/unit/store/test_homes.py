@@ -5,13 +5,11 @@ from msgspec.structs import replace
 
 from swarmd.dispatcher.nodes import MOST_DESCRIPTION_BYTES, described
 from swarmd.dispatcher.scheduler.stateful import doubt
-from swarmd.model.features import HOME_CHANGES_LEVEL
 from swarmd.model.settings import MOVE_AFTER, home_label
 from swarmd.model.storage.homes import MOST_CHANGES, MOST_LABEL_CHARS, HomeChange, merged
 from swarmd.model.task import TaskState
 from swarmd.store.data_location import whereabouts
 from swarmd.store.entry import PutCluster
-from swarmd.store.node_data import relabelled
 from swarmd.store.old_rules import recorded_changes
 from swarmd.wire.packed import pack
 from tests.unit.dispatcher.scheduler.helpers.stateful import places, started, sticky
@@ -20,11 +18,11 @@ from tests.unit.volumes.helpers.states import mounting, seen
 HOME = home_label("web", 1)
 
 
-def restored(level: int = HOME_CHANGES_LEVEL):
+def restored():
     """A cluster that was restored 100 s after the slot got its home; that home; another node."""
     cluster, homes = started(sticky(1))
     cluster.pass_time(100)
-    record = replace(cluster.tables.cluster, begun_at=cluster.now, feature_level=level)
+    record = replace(cluster.tables.cluster, begun_at=cluster.now)
     cluster.commit(PutCluster(record=record))
     return cluster, homes[1], min(cluster.tables.nodes().keys() - {homes[1]})
 
@@ -51,15 +49,6 @@ def test_a_claim_that_the_records_cannot_have_lost_is_ignored(ago_s: int) -> Non
     cluster, _, other = restored()
     tell(cluster, other, is_home=True, ago_s=ago_s)
     assert not whereabouts(cluster.tables, HOME).is_in_doubt
-
-
-def test_home_changes_are_not_stored_or_sent_while_a_manager_is_older() -> None:
-    cluster, home, other = restored(HOME_CHANGES_LEVEL - 1)
-    tell(cluster, other, is_home=True, ago_s=50)
-    view = cluster.tables
-    assert not view.node(other).description.homes
-    assert not recorded_changes(view, view.node(home))
-    assert not relabelled(view, view.node(other), {HOME: "yes"}, cluster.now).home_changes
 
 
 def test_the_newest_changes_are_kept_and_fit_into_a_description() -> None:

@@ -4,9 +4,7 @@ import pytest
 
 from swarmd.cli.commands.hosts import remote
 from swarmd.cli.commands.hosts.facts import Facts
-from swarmd.errors import ErrorCode, NotPermittedError
 from swarmd.model.node import Role
-from swarmd.volumes.loop import Operations
 from tests.advice import find_commands
 from tests.unit.volumes.helpers.mirrors import MirrorStory, given
 from tests.unit.volumes.helpers.mirrors import story as story
@@ -176,17 +174,10 @@ def test_the_last_copy_of_a_slot_is_restored_before_its_node_leaves(story: Mirro
     assert "last row" in story.scene.writes(story.await_hosts()[0])
 
 
-@pytest.mark.parametrize("reason", ["no leader answers", "the leader runs an older swarmd"])
-def test_a_home_that_cannot_ask_the_leader_judges_by_its_tasks(
-    story: MirrorStory, reason: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    async def refuse(*_: object) -> bytes:
-        raise NotPermittedError("nobody may call that").with_code(ErrorCode.UNKNOWN_CALL)
-
+def test_a_home_that_cannot_ask_the_leader_judges_by_its_tasks(story: MirrorStory) -> None:
+    reason = "no leader answers"
     story.await_copy(story.other)
-    if reason == "no leader answers":
-        story.world.kill(story.scene.swarm.first, power=True)
-    monkeypatch.setattr(Operations, "_commit_departure", refuse)
+    story.world.kill(story.scene.swarm.first, power=True)
     assert f"the data of db.1, and {reason}" in story.user.refused(story.home, LEAVE)
     left = story.user.run(story.home, f"{LEAVE} --force")
     assert (left.code, f"{reason}, so the data of db.1 stays" in left.err) == (0, True)
