@@ -33,6 +33,7 @@ Each package's `__init__.py` lists its modules.
     ingress     nftables rules of published ports and virtual addresses
 
     store raft  the replicated records, and the Raft log that replicates them
+    migrations  converts what earlier versions have stored
     gossip      detects failed nodes
     ca          rules of tokens and certificates
     peers net   calls between nodes, and their connections

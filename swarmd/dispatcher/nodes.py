@@ -34,7 +34,7 @@ from swarmd.model.spec import SECOND
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, PutNode
 from swarmd.store.marks import ENGINELESS, with_tunnel_key
-from swarmd.store.old_rules import forgotten_changes
+from swarmd.store.record_gaps import forgotten_changes
 from swarmd.store.view import View
 
 #: The status message of a node whose daemon lives but whose engine does not answer.  The node gets

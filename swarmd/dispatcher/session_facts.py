@@ -27,7 +27,7 @@ from swarmd.ports import Peer, Timestamp
 from swarmd.store.apply import Touched
 from swarmd.store.entry import Kind
 from swarmd.store.homes import homes_of
-from swarmd.store.old_rules import recorded_changes
+from swarmd.store.record_gaps import recorded_changes
 from swarmd.store.saves import NO_DATA, find_data, list_snapshots
 from swarmd.store.view import View
 from swarmd.store.volume_records import can_stamp
@@ -68,7 +68,7 @@ def session_message(
         watches_writes=cluster.feature_level >= LEVEL_0_7,
         floating=floating if floating and node.id in floating.candidates else None,
         resumes_planes=True,
-        homes=recorded_changes(view, node),
+        homes=recorded_changes(node),
         leases=leases,
         operations=tuple(
             msgspec.structs.replace(operation, done_bytes=0, problem="")

@@ -10,13 +10,12 @@ import contextlib
 import logging
 from collections.abc import Mapping, Sequence
 
-import msgspec
-
 from swarmd.errors import SwarmError
 from swarmd.lib.bell import Bell
+from swarmd.migrations.levels import list_old_nodes, raise_old_level
 from swarmd.model.features import OLDEST_LEVEL, WAY_UP
 from swarmd.model.ids import RequestID
-from swarmd.model.node import Node, NodeState
+from swarmd.model.node import Node
 from swarmd.peers.versions import MixtureError, explain_mixture
 from swarmd.ports import Clock, Seconds, Timestamp
 from swarmd.raft.interface import RaftID, Status
@@ -42,13 +41,7 @@ def list_awaited(view: View, own_id: str, levels: Mapping[str, int]) -> list[Nod
     """
     if level_of(view.cluster) >= FEATURE_LEVEL:
         return []  # Only this version raises the level that far, after it has waited.
-    return [
-        node
-        for node in view.nodes().values()
-        if node.id != own_id
-        and node.status.state is NodeState.READY
-        and levels.get(node.id, node.feature_level) < OLDEST_LEVEL
-    ]
+    return [node for node in list_old_nodes(view.nodes().values(), levels) if node.id != own_id]
 
 
 def explain_wait(awaited: Sequence[Node]) -> str:
@@ -76,14 +69,10 @@ def find_former_release(view: View, status: Status) -> RaftID | None:
 
 
 def raise_to_oldest(view: View, _now: Timestamp) -> Sequence[Change]:
-    """Return the change that raises a lower level to `OLDEST_LEVEL`.
-
-    The managers' recorded levels do not count.  Those that have elected this leader run 0.6.0 or
-    later, and the others are kept out of Raft until they do.
-    """
-    if view.cluster is None or view.cluster.feature_level >= OLDEST_LEVEL:
+    """Return the change that raises a lower level to `OLDEST_LEVEL`."""
+    if view.cluster is None or (raised := raise_old_level(view.cluster)) == view.cluster:
         return ()
-    return (PutCluster(record=msgspec.structs.replace(view.cluster, feature_level=OLDEST_LEVEL)),)
+    return (PutCluster(record=raised),)
 
 
 class OldNodes:

@@ -44,7 +44,7 @@ Where data is:
     node_data        changes a node's homes and old copies, and shows them as labels
     losses           records that a slot has lost its home, and finds its backup and mirror
     old_copies       tells which volumes of a spec a node has only as outdated copies
-    old_rules        turns the labels of older versions, and what hosts remember, into records
+    record_gaps      turns what hosts remember into records, after a restore or a second join
     volume_records   finds the records of a slot's volumes
     shared_volumes   finds the services that use a protected home's volumes from outside it
     volume_requests  changes those records when a user sets a label or removes a node

@@ -1,8 +1,8 @@
 """Applies log entries, with the same result on every member, whatever its version.
 
 Only a few things are computed here: the versions and times of records, the events of the history,
-the effect of a reset of cluster time, and the fields that an older proposer has left out of a node
-(`old_rules.adopt_labels`).  Everything else was decided by the proposer.  An entry whose request
+the effect of a reset of cluster time, and the conversion of what earlier versions have written
+(`migrations`).  Everything else was decided by the proposer.  An entry whose request
 id was applied before is a client's retry, and changes nothing.
 """
 

@@ -15,8 +15,8 @@ from typing import Any
 import msgspec
 
 from swarmd.lib.golang import duration_text
+from swarmd.migrations.history import files_routine_with_tasks, has_history, limits_crowding
 from swarmd.model.cluster import Cluster
-from swarmd.model.features import HISTORY_LEVEL, RIGHTS_LEVEL, ROUTINE_EVENTS_LEVEL
 from swarmd.model.history import (
     CertificateSummary,
     ClusterSummary,
@@ -65,10 +65,10 @@ _STARTING_STATES = frozenset(
 
 def start_recording(tables: Tables, entry: Entry) -> bool:
     """Return whether the entry is to be recorded.  The first such entry starts the history."""
-    if entry.feature_level < HISTORY_LEVEL or tables.cluster is None:
+    if not has_history(entry.feature_level) or tables.cluster is None:
         return False
     if not tables.object_history.complete_since:
-        if tables.cluster.feature_level < HISTORY_LEVEL:
+        if not has_history(tables.cluster.feature_level):
             return False
         replace = msgspec.structs.replace
         tables.object_history = replace(tables.object_history, complete_since=entry.time)
@@ -117,12 +117,12 @@ def record_event(tables: Tables, entry: Entry, change: Change, kind: Kind, old: 
     is_routine = reason is not None and reason.cause in _ROUTINE_CAUSES
     if is_task:
         tables.task_history = tables.task_history.appended(event)
-    elif is_routine and entry.feature_level >= ROUTINE_EVENTS_LEVEL:
+    elif is_routine and files_routine_with_tasks(entry.feature_level):
         brief = msgspec.structs.replace(event, before=_abridge(before), after=_abridge(after))
         tables.task_history = tables.task_history.appended(brief)
     elif tables.object_history.is_over_quota(event):
         return
-    elif entry.feature_level >= RIGHTS_LEVEL and tables.object_history.is_crowded_by(event):
+    elif limits_crowding(entry.feature_level) and tables.object_history.is_crowded_by(event):
         tables.task_history = tables.task_history.appended(event)
     else:
         tables.object_history = tables.object_history.appended(event)
@@ -204,7 +204,7 @@ def _record_operation(tables: Tables, entry: Entry, operation: Operation) -> Non
     event = Event(number, tables.time, entry.principal, subject, summary, summary, reason)
     is_scheduled = operation.action in _SCHEDULED_ACTIONS and not operation.is_requested
     is_routine = is_scheduled and operation.phase is Phase.DONE
-    if is_routine and entry.feature_level >= ROUTINE_EVENTS_LEVEL:
+    if is_routine and files_routine_with_tasks(entry.feature_level):
         tables.task_history = tables.task_history.appended(event)
     else:
         tables.object_history = tables.object_history.appended(event)

@@ -10,6 +10,7 @@ from collections.abc import Mapping
 
 import msgspec
 
+from swarmd.migrations.home_labels import adopt_labels
 from swarmd.model.deployment.stack import Expiry, SavedPlan, StackObject, StackRevision, stack_in
 from swarmd.model.ids import (
     ConfigID,
@@ -43,7 +44,6 @@ from swarmd.model.storage.writers import normalise_source
 from swarmd.model.task import Task
 from swarmd.store._copy_on_write import CopyOnWrite
 from swarmd.store.marks import marks_of
-from swarmd.store.old_rules import adopt_labels
 from swarmd.store.stacks import with_content
 from swarmd.store.usage import UNUSED, NodeUsage, reservations
 from swarmd.store.view import NO_TASKS, PortKey, View, name_of
@@ -67,7 +67,7 @@ class Tables(CopyOnWrite):
     # ---- writing
 
     def put_node(self, node: Node) -> None:
-        """Add or replace a node, which an older version may have written."""
+        """Add or replace a node."""
         node = adopt_labels(node)
         old = self._nodes.get(node.id)
         self._index_node(node.id, old, node)

@@ -16,7 +16,6 @@ NODE_LABELS = re.compile(r"(node|home|source|claimant)\.spec\.labels")
 TAINTS = re.compile(r"untolerated\([\w.]+")
 #: The modules that have both a slot's key and a node's labels, each with its reason.
 READERS = {
-    "swarmd.store.old_rules": "converts what an older version has written",
     "swarmd.api.writes._protection": "writes a home's label as a user would",
     "swarmd.api.extensions._chosen_copy": "likewise",
     "swarmd.api.access.ownership": "hides those of other stacks",

@@ -36,7 +36,7 @@ from swarmd.store.losses import Slot, find_newest_copy, record_loss, record_new_
 from swarmd.store.marks import WITH_OLD_COPIES
 from swarmd.store.node_data import add_homes, remove_homes, unmark_old
 from swarmd.store.old_copies import list_old_mounts, list_old_volumes
-from swarmd.store.old_rules import overruled, request_home
+from swarmd.store.record_gaps import overruled, request_home
 from swarmd.store.view import View
 from swarmd.store.volume_records import find_sticky_slot, make_home_label
 
@@ -167,7 +167,7 @@ def successor(view: View, service: Service, old: Task, now: Timestamp) -> Task:
 def dismiss_claims(view: View, now: Timestamp) -> list[Change]:
     """Return the changes that void outdated claims of hosts to be a slot's home.
 
-    A claim is outdated if the slot has got another home since (see `old_rules.overruled`).
+    A claim is outdated if the slot has got another home since (see `record_gaps.overruled`).
     """
     return [PutNode(record=node, reason=Reason(Cause.HOME_KEPT)) for node in overruled(view, now)]
 

@@ -36,7 +36,7 @@ from swarmd.store.data_location import DataLocation, Verdict, locate_data
 from swarmd.store.entry import Change, PutTask
 from swarmd.store.homes import homes_of, is_bound
 from swarmd.store.losses import end_loss
-from swarmd.store.old_rules import add_known_copies
+from swarmd.store.record_gaps import add_known_copies
 from swarmd.store.view import View
 from swarmd.store.volume_records import (
     KeptVolume,

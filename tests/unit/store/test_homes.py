@@ -10,7 +10,7 @@ from swarmd.model.storage.homes import MOST_CHANGES, MOST_LABEL_CHARS, HomeChang
 from swarmd.model.task import TaskState
 from swarmd.store.data_location import whereabouts
 from swarmd.store.entry import PutCluster
-from swarmd.store.old_rules import recorded_changes
+from swarmd.store.record_gaps import recorded_changes
 from swarmd.wire.packed import pack
 from tests.unit.dispatcher.scheduler.helpers.stateful import places, started, sticky
 from tests.unit.volumes.helpers.states import mounting, seen

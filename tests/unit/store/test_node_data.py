@@ -1,24 +1,18 @@
-"""A node's homes and old copies are records.  Its labels show them, and serve older versions."""
+"""A node's homes and old copies are records, which its labels show."""
 
-import msgspec
-import pytest
 from msgspec.structs import replace
 
 from swarmd.api.writes import node as node_writes
-from swarmd.model.features import FIRST_LEVEL, HOME_CHANGES_LEVEL, STAMPS_LEVEL
-from swarmd.model.node import Node
 from swarmd.model.settings import home_label
 from swarmd.model.storage.data_labels import old_copy_label
 from swarmd.model.task import TaskState
-from swarmd.store.apply import restore, snapshot
-from swarmd.store.entry import FEATURE_LEVEL, PutCluster, PutNode
+from swarmd.store.entry import PutNode
 from swarmd.store.homes import homes_of
-from swarmd.store.node_data import mark_old, remove_homes, switch_homes, unmark_old
+from swarmd.store.node_data import mark_old, switch_homes, unmark_old
 from tests.unit.dispatcher.scheduler.helpers.stateful import places, started, sticky
 
 HOME = home_label("web", 1)
 OLD = old_copy_label("data")
-LEVELS = (FIRST_LEVEL, HOME_CHANGES_LEVEL, STAMPS_LEVEL, FEATURE_LEVEL)
 
 
 def bound():
@@ -26,13 +20,6 @@ def bound():
     cluster, homes = started(sticky(1))
     nodes = cluster.tables.nodes()
     return cluster, nodes[homes[1]], nodes[min(nodes.keys() - {homes[1]})]
-
-
-def as_older_version(node: Node) -> Node:
-    """The node as a manager of 0.5.0 writes it, after it has read it."""
-    fields = msgspec.to_builtins(node)
-    known = {name: value for name, value in fields.items() if name not in ("Homes", "OldCopies")}
-    return msgspec.convert(known, Node)
 
 
 def test_the_labels_show_each_change_and_other_labels_stay() -> None:
@@ -69,28 +56,3 @@ def test_a_slot_returns_to_its_home_whatever_the_labels_show() -> None:
     cluster.pass_time(60)
     assert places(cluster) == {1: home.id}
     assert [node.id for node in homes_of(cluster.tables, HOME)] == [home.id]
-
-
-@pytest.mark.parametrize("level", LEVELS)
-def test_what_an_older_leader_writes_has_the_same_homes_and_old_copies(level: int) -> None:
-    cluster, home, other = bound()
-    cluster.commit(PutCluster(record=replace(cluster.tables.cluster, feature_level=level)))
-    for node in switch_homes(cluster.tables, home, other, [HOME], ["data"], cluster.now):
-        assert as_older_version(node) != node
-        cluster.commit(PutNode(record=as_older_version(node)))
-        assert replace(cluster.tables.node(node.id), meta=node.meta) == node
-    released = remove_homes(cluster.tables, cluster.tables.node(other.id), [HOME], cluster.now)
-    cluster.commit(PutNode(record=as_older_version(released)))
-    assert not homes_of(cluster.tables, HOME)
-
-
-def test_an_older_snapshot_opens_with_its_homes_and_old_copies() -> None:
-    cluster, _, other = bound()
-    cluster.commit(PutNode(record=mark_old(other, ["data"])))
-    slices = list(snapshot(cluster.tables))
-    # Under names of the same length that nobody knows, the fields are skipped.
-    older = [part.replace(b"\xa5Homes", b"\xa5Xomes") for part in slices]
-    older = [part.replace(b"\xa9OldCopies", b"\xa9XldCopies") for part in older]
-    assert older != slices
-    assert restore(older).nodes() == cluster.tables.nodes()
-    assert list(snapshot(restore(older))) == slices

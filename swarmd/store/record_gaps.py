@@ -1,8 +1,7 @@
-"""Fills gaps in the swarm's records of where data is, from old labels and from the nodes' reports.
+"""Fills gaps in the swarm's records of where data is, from what the hosts remember.
 
-The records can have gaps for two reasons.  Older versions of swarmd kept less: only node labels,
-and no records of volumes.  And a restore from a backup turns the records back, while the data stays
-where it has moved since.  The terms are:
+A restore from a backup turns the records back, while the data stays where it has moved since.  A host
+that joins again is a new node to the records.  The terms are:
 
     home      the node that has a sticky slot's data
     label     the slot's key, `swarmd.home.SERVICE.SLOT`; its home has that key in `Node.homes`, and
@@ -15,10 +14,9 @@ where it has moved since.  The terms are:
     old copy  a copy of a volume that another copy has replaced
     rival     a copy of a volume that may have writes which the current copy lacks
 
-All other code decides from the records, in the same way at every feature level.  Only the code for
+All other code decides from the records.  Only the code for
 the following events may import this module, which `lint-imports` checks:
 
-    a node enters the store                         `adopt_labels`
     a host reports, or is told what to remember     `forgotten_changes`, `recorded_changes`
     a volume gets its first record                  `add_known_copies`
     a node claims a home against the records        `overruled`, `request_home`
@@ -28,13 +26,11 @@ from collections.abc import Iterator
 
 import msgspec
 
+from swarmd.migrations.moved_volumes import find_former_target
 from swarmd.model.cluster import to_logical_time
 from swarmd.model.node import Node
-from swarmd.model.settings import home_label
 from swarmd.model.storage import volume_record
-from swarmd.model.storage.data_labels import read_homes, read_old_copies
 from swarmd.model.storage.homes import NO_CHANGES, HomeChange, HomeChanges, merged, newer
-from swarmd.model.storage.operation import Action, Phase
 from swarmd.model.storage.volume_record import VolumeRecord
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change
@@ -49,29 +45,10 @@ from swarmd.store.volume_records import (
     store_record,
 )
 
-# ---- what older versions have written
-
-
-def adopt_labels(node: Node) -> Node:
-    """Return the node with `homes` and `old_copies` filled in from its labels, if both are empty.
-
-    A version before 0.6 knows only the labels.  It drops the two fields from each node that it reads,
-    so they must be rebuilt.  If either field is set, the node was last written by a newer version,
-    which writes fields and labels together.  Then the fields are current, and are left alone.
-    """
-    if node.homes or node.old_copies or not node.spec.labels:
-        return node
-    homes = read_homes(node.spec.labels)
-    old_copies = read_old_copies(node.spec.labels)
-    if not (homes or old_copies):
-        return node
-    return msgspec.structs.replace(node, homes=homes, old_copies=old_copies)
-
-
 # ---- what hosts remember
 
 
-def recorded_changes(view: View, node: Node) -> HomeChanges:
+def recorded_changes(node: Node) -> HomeChanges:
     """Return the node's home changes according to the records, which its host is told to remember.
 
     They include the binding of each of its present homes.
@@ -88,7 +65,7 @@ def forgotten_changes(view: View, node: Node, remembered: HomeChanges) -> HomeCh
     if view.cluster is None:
         return NO_CHANGES
     cutoff = max(view.cluster.begun_at, to_logical_time(view.cluster, node.meta.created_at))
-    unknown = newer(remembered, recorded_changes(view, node))
+    unknown = newer(remembered, recorded_changes(node))
     # Merging with nothing only applies the limits on the number and length of labels.
     return merged(
         NO_CHANGES, {label: change for label, change in unknown.items() if change.at < cutoff}
@@ -127,35 +104,10 @@ def add_known_copies(view: View, record: VolumeRecord, home: Node) -> VolumeReco
     for node in view.nodes_marked(with_old_copy(record.name)):
         if find_record_on(view, record.name, node.id) is None:
             record = volume_record.add_old_copy(record, node.id)
-    rival = _find_former_target(view, record.name, home)
-    return volume_record.add_rival(record, rival.id) if rival else record
-
-
-def _find_former_target(view: View, name: str, home: Node) -> Node | None:
-    """Return the node to which the volume last moved from `home`, if the slot is still at home there.
-
-    Before volumes had records, this could happen: a service was renamed, its data moved to another
-    node, and a rollback brought back the old name, whose home was still the first node.  The service
-    then ran on the copy that had stayed behind.  The other node's copy may have writes that this copy
-    lacks, so it is a rival.
-
-    The result is None if that node has lost the slot's label since, or has a record of the volume.
-    """
-    # The finished operations that have put this volume on `home`, or taken it from there.
-    switches = [
-        operation
-        for operation in view.operations().values()
-        if operation.phase is Phase.DONE
-        and operation.action in (Action.MOVE, Action.RESTORE, Action.IMPORT)
-        and any(volume.name == name for volume in operation.volumes)
-        and home.id in (operation.source, operation.node_id)
-    ]
-    last = max(switches, key=lambda operation: operation.since, default=None)
-    if last is None or last.node_id == home.id or (node := view.node(last.node_id)) is None:
-        return None
-    is_still_home = home_label(last.service, last.slot) in node.homes
-    has_record = any(record.node_id == node.id for record in view.volumes_named(name))
-    return node if is_still_home and not has_record else None
+    rival = find_former_target(record.name, home, view.operations().values(), view.nodes())
+    if rival is None or any(other.node_id == rival.id for other in view.volumes_named(record.name)):
+        return record
+    return volume_record.add_rival(record, rival.id)
 
 
 def request_home(view: View, label: str, node: Node) -> Iterator[Change]:

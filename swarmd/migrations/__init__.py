@@ -1,0 +1,15 @@
+"""Converts what earlier versions have stored.
+
+The invariant is that the state of every earlier version opens whole, from a disk or a backup.  Most of
+it needs no conversion, because a field that a version did not write has its default.  The rest is
+converted here, by pure functions of records, so that other code knows only today's forms.  The store
+calls them when it loads a snapshot or an entry, and the leader before its first decision.
+
+A migration must give the same result in every version that has it, because managers replay the same
+log.  `tests/unit/migrations` fails if a stored key goes without one.
+
+levels         raises the level of a swarm from before 0.6.0, and finds its nodes
+history        the rules by which old log entries became events
+home_labels    turns a node's labels into its homes and old copies
+moved_volumes  finds the copy that a move left before volumes had records
+"""

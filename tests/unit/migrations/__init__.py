@@ -1,0 +1,1 @@
+"""Tests of the conversion of what earlier versions have stored."""
