@@ -30,7 +30,6 @@ from swarmd.store.homes import homes_of
 from swarmd.store.record_gaps import recorded_changes
 from swarmd.store.saves import NO_DATA, find_data, list_snapshots
 from swarmd.store.view import View
-from swarmd.store.volume_records import can_stamp
 
 #: The heartbeat interval grows by one period for every this many nodes.
 NODES_PER_PERIOD = 5_000
@@ -80,7 +79,7 @@ def session_message(
             for _, mirror in sorted(view.mirrors().items())
             if node.id in (*mirror.node_ids, *mirror.former_targets)
         ),
-        copies=_list_copies(view, node) if can_stamp(view, node) else None,
+        copies=_list_copies(view, node),
         saves=list_snapshots(view, node.id) if node.pool else None,
         lists_pool=bool(node.pool) and cluster.feature_level >= LEVEL_0_7,
     )

@@ -11,5 +11,5 @@ log.  `tests/unit/migrations` fails if a stored key goes without one.
 levels         raises the level of a swarm from before 0.6.0, and finds its nodes
 history        the rules by which old log entries became events
 home_labels    turns a node's labels into its homes and old copies
-moved_volumes  finds the copy that a move left before volumes had records
+moved_volumes  finds the copies that moves left before volumes had records
 """

@@ -1,4 +1,4 @@
-"""Finds the copy of a volume that a move has left, before version 0.5 gave volumes records.
+"""Finds the copies of volumes that moves have left, before version 0.5 gave volumes records.
 
 This could happen then: a service was renamed, its data moved to another node, and a rollback brought
 back the old name, whose home was still the first node.  The service then ran on the copy that had
@@ -11,6 +11,13 @@ from swarmd.model.ids import NodeID
 from swarmd.model.node import Node
 from swarmd.model.settings import home_label
 from swarmd.model.storage.operation import Action, Operation, Phase
+
+_STAMPS_LEVEL = 10
+
+
+def has_reported_copies(node: Node) -> bool:
+    """Return False for a node that has been away since before 0.5, so that no record shows its copies."""
+    return node.feature_level >= _STAMPS_LEVEL
 
 
 def find_former_target(

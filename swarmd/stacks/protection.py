@@ -12,7 +12,7 @@ from swarmd.stacks.content import REMOVE, revisions
 from swarmd.store.homes import homes_of
 from swarmd.store.stacks import content_at
 from swarmd.store.view import View
-from swarmd.store.volume_records import can_stamp, list_kept_mounts, list_own_volumes
+from swarmd.store.volume_records import list_kept_mounts, list_own_volumes
 
 
 def find_protection(view: View, stack: str) -> Protection:
@@ -59,13 +59,13 @@ def _has_data(view: View, specs: list[ServiceSpec]) -> bool:
     """Whether the services' data still exists, or is recorded as lost.
 
     A node stays labelled as a home even after the volumes on it are removed.  So the volumes'
-    records decide, if the services have volumes and all their homes keep such records.  Otherwise
-    the data is assumed to exist as long as any node has the label.
+    records decide, if the services have volumes.  Otherwise the data is assumed to exist as long as
+    any node has the label.
     """
     if any(home_label(spec.name, 1) in view.losses() for spec in specs):
         return True
     homes = [node for spec in specs for node in homes_of(view, home_label(spec.name, 1))]
-    if not (any(map(list_kept_mounts, specs)) and all(can_stamp(view, node) for node in homes)):
+    if not any(map(list_kept_mounts, specs)):
         return bool(homes)
     volumes = (
         volume

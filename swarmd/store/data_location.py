@@ -24,6 +24,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from enum import Enum, auto
 from typing import NamedTuple
 
+from swarmd.migrations.moved_volumes import has_reported_copies
 from swarmd.model.ids import NO_NODE
 from swarmd.model.node import Node, NodeState
 from swarmd.model.service import Service
@@ -42,7 +43,6 @@ from swarmd.store.old_copies import find_marked_copies, list_home_members, list_
 from swarmd.store.view import View
 from swarmd.store.volume_records import (
     KeptVolume,
-    can_stamp,
     find_current_node,
     find_record_on,
     find_sticky_slot,
@@ -403,7 +403,7 @@ def _is_removed(view: View, node: Node, name: str) -> bool:
 
     The label that marks the copy as old does not tell: `docker volume prune` leaves it in place.
     """
-    would_be_reported = can_stamp(view, node) and bool(view.volumes_named(name))
+    would_be_reported = has_reported_copies(node) and bool(view.volumes_named(name))
     return would_be_reported and find_record_on(view, name, node.id) is None
 
 
@@ -464,7 +464,7 @@ def find_old_copies(view: View, spec: ServiceSpec, slot: int) -> list[Node]:
         earlier_homes = (node for node, key in left_homes if not was_last_home(view, node, key))
         kept_sources = {mount.source for member in members for mount in list_kept_mounts(member)}
         is_settled = is_shared and loss and loss.is_accepted and kept_sources.issuperset(sources)
-        copies += (node for node in earlier_homes if not (is_settled and can_stamp(view, node)))
+        copies += (node for node in earlier_homes if not (is_settled and has_reported_copies(node)))
     return list({node.id: node for node in copies}.values())
 
 

@@ -38,7 +38,6 @@ from swarmd.store.homes import claims, find_binding, homes_of
 from swarmd.store.marks import REMEMBERING, with_old_copy
 from swarmd.store.view import View
 from swarmd.store.volume_records import (
-    can_stamp,
     find_current_node,
     find_record_on,
     list_slot_records,
@@ -120,7 +119,7 @@ def request_home(view: View, label: str, node: Node) -> Iterator[Change]:
         copy = record.find_copy(node.id)
         does_claim_count = (copy and copy.is_rival) or not _has_moved_on(view, record, label, node)
         if record.node_id != node.id and does_claim_count:
-            followed = volume_record.follow_claim(record, node.id, can_stamp=can_stamp(view, node))
+            followed = volume_record.follow_claim(record, node.id)
             yield from store_record(view, followed)
 
 

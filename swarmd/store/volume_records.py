@@ -18,7 +18,6 @@ from msgspec.structs import replace
 from swarmd.lib.memo import Memo
 from swarmd.model.cluster import to_logical_time
 from swarmd.model.deployment.project import is_compose
-from swarmd.model.features import STAMPS_LEVEL
 from swarmd.model.ids import NO_NODE, ServiceID
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.node import Availability, Node, NodeSpec, Role
@@ -37,7 +36,7 @@ from swarmd.model.storage.volumes import (
     volumes,
 )
 from swarmd.ports import Timestamp
-from swarmd.store.entry import Change, Delete, Kind, PutVolume, level_of
+from swarmd.store.entry import Change, Delete, Kind, PutVolume
 from swarmd.store.old_copies import expand_source, list_home_members
 from swarmd.store.view import View
 
@@ -55,16 +54,6 @@ class KeptVolume(NamedTuple):
     #: the stack that declares the volume (see `KeptMount`)
     stack: str
     record: VolumeRecord | None
-
-
-def keeps_records(view: View) -> bool:
-    """Return whether all managers know the records of volumes."""
-    return level_of(view.cluster) >= STAMPS_LEVEL
-
-
-def can_stamp(view: View, node: Node) -> bool:
-    """Return whether the node's volumes get stamps."""
-    return keeps_records(view) and node.feature_level >= STAMPS_LEVEL
 
 
 def next_generation(view: View, record: VolumeRecord | None, now: Timestamp) -> int:

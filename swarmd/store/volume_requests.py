@@ -29,7 +29,6 @@ from swarmd.store.homes import homes_of
 from swarmd.store.old_copies import list_old_volumes
 from swarmd.store.view import View
 from swarmd.store.volume_records import (
-    can_stamp,
     find_record_on,
     find_sticky_slot,
     has_open_loss,
@@ -67,13 +66,10 @@ def _list_requested(view: View, node: Node, labels: Mapping[str, str]) -> Iterat
         yield from (
             record for record in slot_records if record.node_id != node.id or label in node.homes
         )
-    # An older node does not report that a copy was removed, and `volume rm` takes off that copy's
-    # label too.
-    if can_stamp(view, node):
-        for name in sorted(node.old_copies.keys() - old_copies.keys()):
-            record = find_record_on(view, name, node.id)
-            if record and record.node_id != node.id:
-                yield record
+    for name in sorted(node.old_copies.keys() - old_copies.keys()):
+        record = find_record_on(view, name, node.id)
+        if record and record.node_id != node.id:
+            yield record
 
 
 def _list_chosen_homes(node: Node, labels: Mapping[str, str]) -> list[str]:
@@ -118,7 +114,7 @@ def forget_node(view: View, node: Node) -> Iterator[Change]:
 
 
 def _find_heir(view: View, record: VolumeRecord, removed: Node) -> NodeID:
-    """Return the node that claims a removed node's slot, if it can stamp volumes."""
+    """Return the node that claims a removed node's slot."""
     heirs = (whereabouts(view, home).heir for home in record.homes if home in removed.homes)
     heir = next(filter(None, heirs), None)
-    return heir.id if heir and can_stamp(view, heir) else NO_NODE
+    return heir.id if heir else NO_NODE

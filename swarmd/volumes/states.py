@@ -32,7 +32,7 @@ from swarmd.model.storage.volumes import home_slot
 from swarmd.ports import Volume
 from swarmd.store.data_location import is_old_copy, may_be_newest
 from swarmd.store.view import View
-from swarmd.store.volume_records import can_stamp, find_current_node, find_record_on, has_open_loss
+from swarmd.store.volume_records import find_current_node, find_record_on, has_open_loss
 from swarmd.volumes.local import name_kept_copy
 from swarmd.volumes.lookups import sharers
 from swarmd.volumes.repository import last_good
@@ -220,7 +220,7 @@ def _was_seen(
     key = (record.node_id, record.name)
     if node is None or key not in stamps or has_open_loss(view, record):
         return False
-    if not can_stamp(view, node) or record.condition is Condition.UNCHECKED:
+    if record.condition is Condition.UNCHECKED:
         return True
     expected = ExpectedCopy(stamp=record.expect(node.id).stamp)
     return admits(expected, parse_stamp(record.name, stamps[key]))

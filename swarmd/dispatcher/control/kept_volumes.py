@@ -40,7 +40,6 @@ from swarmd.store.record_gaps import add_known_copies
 from swarmd.store.view import View
 from swarmd.store.volume_records import (
     KeptVolume,
-    can_stamp,
     find_current_node,
     find_sticky_slot,
     list_home_volumes,
@@ -228,7 +227,7 @@ def _adopt(
         # out another slot, which the next round of the control loop would add again.
         if not record.is_full:
             yield from store_record(view, volume_record.add_home(record, label, volume.stack))
-    elif not (record or volume.name in home.old_copies) and can_stamp(view, home):
+    elif not (record or volume.name in home.old_copies):
         record = _make_record(view, volume, label, home, now)
         yield from store_record(view, add_known_copies(view, record, home))
 
@@ -285,7 +284,7 @@ def expect_copies(view: View, service: Service, now: Timestamp) -> Iterator[Chan
         expected_stamps = tuple(
             record.expect(node.id) for record in records if record and record.node_id == node.id
         )
-        if expected_stamps and can_stamp(view, node):
+        if expected_stamps:
             yield PutTask(record=replace(task, copies=expected_stamps), reason=reason)
 
 
@@ -304,5 +303,5 @@ def _claim(
         yield from _begin_generation(view, record, label, node, now)
     elif record and record.node_id == node.id:
         yield from store_record(view, volume_record.add_home(record, label, volume.stack))
-    elif can_stamp(view, node):
+    else:
         yield from store_record(view, _make_record(view, volume, label, node, now))

@@ -65,7 +65,6 @@ from swarmd.model.usage import Usage
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change
 from swarmd.store.view import Contact, View
-from swarmd.store.volume_records import keeps_records
 
 Pass = Callable[[View, Service, Timestamp], Step]
 
@@ -218,9 +217,7 @@ def _allocate_and_place(
     service = draft.after.service(service_id)
     assert service is not None
     draft.add(bind_homes(draft.after, service, now))  # the service may just have become sticky
-    has_volume_records = is_sticky(draft.after.bound_spec(service).labels) and keeps_records(
-        draft.after
-    )
+    has_volume_records = is_sticky(draft.after.bound_spec(service).labels)
     if has_volume_records:
         draft.add(follow_data(draft.after, service, now))
     if usage is None and needs_usage(draft.after, service):

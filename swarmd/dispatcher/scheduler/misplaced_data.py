@@ -37,7 +37,7 @@ from swarmd.store.find import refer_to_node
 from swarmd.store.homes import homes_of
 from swarmd.store.losses import Slot, find_newest_copy, find_saved_slot
 from swarmd.store.view import View
-from swarmd.store.volume_records import can_stamp, list_own_volumes, list_rivals, make_home_label
+from swarmd.store.volume_records import list_own_volumes, list_rivals, make_home_label
 
 _WITHOUT_DATA = "go on without that data"
 
@@ -94,7 +94,7 @@ def _advise_on_claim(view: View, subject: str, label: str, home: Node, claimant:
     home_name = _name(home)
     claimant_name = _name(claimant)
     if claimant_name == home_name and home.status.state is NodeState.DOWN:
-        is_unseen = can_stamp(view, claimant) and any(
+        is_unseen = any(
             record.condition is Condition.STAMPED and not record.find_copy(claimant.id)
             for record in view.volumes_of_home(label)
         )

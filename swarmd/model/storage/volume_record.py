@@ -345,13 +345,13 @@ def _list_old_copies(record: VolumeRecord) -> list[Copy]:
 # ---- a host joins again, or the records were restored
 
 
-def follow_claim(record: VolumeRecord, node_id: NodeID, *, can_stamp: bool) -> VolumeRecord:
+def follow_claim(record: VolumeRecord, node_id: NodeID) -> VolumeRecord:
     """Follow a node that remembers being the slot's home, when no home contradicts it.
 
     If the node can prove its claim with a stamp, it has to.  Otherwise the claim counts as a
     request.
     """
-    if can_stamp and _needs_proof(record, node_id):
+    if _needs_proof(record, node_id):
         return _relocate(record, node_id)
     return request(record, node_id)
 

@@ -35,7 +35,6 @@ from swarmd.store.view import View
 from swarmd.store.volume_records import (
     find_record_on,
     has_open_loss,
-    keeps_records,
     next_generation,
     store_record,
 )
@@ -48,7 +47,7 @@ _MAX_CLOCK_ERROR = 24 * HOUR
 
 def accept_stamps(view: View, node_id: NodeID, report: StampReport, now: Timestamp) -> list[Change]:
     """Return the changes that record what a node has found."""
-    if view.node(node_id) is None or not keeps_records(view):
+    if view.node(node_id) is None:
         return []
     draft = Draft(view, now)
     busy_volumes = {

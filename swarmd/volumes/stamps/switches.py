@@ -33,10 +33,8 @@ from swarmd.store.old_copies import list_home_members
 from swarmd.store.view import View
 from swarmd.store.volume_records import (
     KeptVolume,
-    can_stamp,
     find_record_on,
     find_sticky_slot,
-    keeps_records,
     list_home_volumes,
     next_generation,
     store_record,
@@ -83,8 +81,6 @@ def check_current(view: View, operation: Operation, service: Service) -> None:
 
 def with_stamps(view: View, operation: Operation, now: Timestamp) -> Operation:
     """Return the planned operation with the stamps of the volumes that it reads and fills."""
-    if not keeps_records(view):
-        return operation
     kept = _list_tracked_volumes(view, operation)
     label = home_label(operation.service, operation.slot)
     if operation.action in _READING_ACTIONS and not operation.allows_empty:
@@ -113,7 +109,7 @@ def with_stamps(view: View, operation: Operation, now: Timestamp) -> Operation:
 
 def record_switch(view: View, operation: Operation, now: Timestamp) -> Iterator[Change]:
     """Yield the changes that make the operation's new volumes the current copies."""
-    if not keeps_records(view) or operation.adds_to_store:
+    if operation.adds_to_store:
         return
     node = view.nodes()[operation.node_id]
     label = home_label(operation.service, operation.slot)
@@ -125,7 +121,7 @@ def record_switch(view: View, operation: Operation, now: Timestamp) -> Iterator[
             new_id, name, operation.source, generation=1
         )
         yield from _forget_set_aside(view, record, node.id)
-        stamp = stamps.get(name) if can_stamp(view, node) else None
+        stamp = stamps.get(name)
         switched = volume_record.fill(record, node.id, next_generation(view, record, now), stamp)
         # A fail-over keeps its own record of lost writes.  Otherwise a restore or an import gives up
         # what the former home has, and so does a move from a disk that was reverted.

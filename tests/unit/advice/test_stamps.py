@@ -6,16 +6,15 @@ import pytest
 from msgspec.structs import replace
 
 from swarmd.model.faults import Fault, FaultKind
-from swarmd.model.features import STAMPS_LEVEL
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.storage.homes import MOST_CHANGES, HomeChange, merged
-from swarmd.model.storage.stamps import Condition, CopyRole, encode_stamp, parse_stamp
+from swarmd.model.storage.stamps import CopyRole, encode_stamp, parse_stamp
 from swarmd.model.storage.volumes import SHARED_HOME
 from swarmd.ports import DiskSpace
 from swarmd.sim.fakes.engine_state import volume_path
 from swarmd.sim.world import Machine
 from swarmd.store import store
-from swarmd.store.entry import FEATURE_LEVEL, PutVolume
+from swarmd.store.entry import PutVolume
 from tests.advice import find_commands
 from tests.unit.advice.conftest import ROW, Site
 from tests.unit.advice.helpers.backups import UP, _deploy, mount, read, rename, write  # noqa: F401
@@ -346,34 +345,15 @@ def test_a_host_forgets_no_current_home() -> None:
     assert "swarmd.home.db.1" in merged(known, later)
 
 
-def test_a_node_gets_its_stamps_with_its_upgrade_and_restarts_nothing(
-    site: Site, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    third = site.swarm.third
-    view = site.swarm.first.daemon.view
-    with monkeypatch.context() as patch:
-        patch.setattr("swarmd.node.facts.FEATURE_LEVEL", STAMPS_LEVEL - 1)
-        site.user.wait(30)
-        write(db=mount("data"), web=mount("files"))
-        run(site, UP)
-        move_and_write(site, "blog_db")
-        assert [(r.name, r.condition) for r in view().volumes().values()] == [
-            ("blog_data", Condition.CHOSEN)
-        ]
-    running = [set(host.engine.containers) for host in site.world.machines]
-    site.user.wait(30)
-    assert [set(host.engine.containers) for host in site.world.machines] == running
-    assert [record.condition for record in view().volumes().values()] == [Condition.STAMPED] * 2
-    assert read_role(third) is CopyRole.CURRENT
-
-
 def test_old_facts_that_contradict_each_other_make_neither_copy_old(
     site: Site, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """0.4.0 rolled a rename back onto the old copy, and erased its label."""
     run(site, "swarmd down --volumes")
     with monkeypatch.context() as patch:
-        patch.setattr("swarmd.store.volume_records.STAMPS_LEVEL", FEATURE_LEVEL + 1)
+        for name in ("follow_data", "expect_copies"):  # No volume gets a record.
+            patch.setattr(f"swarmd.dispatcher.control.passes.{name}", lambda *_: ())
+        patch.setattr("swarmd.volumes.stamps.switches._list_tracked_volumes", lambda *_: [])
         run(site, "swarmd node update --label-add swarmd.home.blog_db.1=yes h2")
         run(site, UP)
         rename(site, "db", pg=mount("data"))

@@ -17,11 +17,6 @@ from swarmd.sim.fakes.chance import EPOCH as MIDNIGHT
 from swarmd.store.tables import Tables
 
 
-@pytest.fixture(autouse=True)
-def _level(monkeypatch):
-    monkeypatch.setattr(checks, "level_of", lambda _: 9)
-
-
 def make_spec(image, labels=None):
     template = TaskSpec(container_spec=ContainerSpec(image=image), force_update=0)
     return ServiceSpec(

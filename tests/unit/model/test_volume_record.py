@@ -41,7 +41,7 @@ def shows(node: str, found: Stamp) -> Event:
 
 FINDS_NO_VOLUME = event("observe_current", None, NEXT)
 START_ON_B = event("start_on", "b", NEXT)
-B_CLAIMS = event("follow_claim", "b", can_stamp=True)
+B_CLAIMS = event("follow_claim", "b")
 UNCHANGED = ""
 
 ROWS = {
@@ -231,11 +231,6 @@ ROWS = {
         "a@10 replaced, b@15 rival, asks b",
     ),
     "so is a claimant of data without a stamp": ("a@10 new", B_CLAIMS, "a@10 new, asks b"),
-    "so is an older node": (
-        "a@10 stamped",
-        event("follow_claim", "b", can_stamp=False),
-        "a@10 stamped, asks b",
-    ),
     "an heir takes a removed node's place": (
         "a@10 stamped",
         event("lose_node", "b", []),

@@ -66,7 +66,7 @@ def test_an_overruled_claim_stays_overruled_when_the_home_is_gone() -> None:
     cluster.settle()
     cluster.change_node(home, labels={})
     assert whereabouts(cluster.tables, HOME).heir is None
-    assert not recorded_changes(cluster.tables, cluster.tables.node(other))[HOME].is_home
+    assert not recorded_changes(cluster.tables.node(other))[HOME].is_home
 
 
 def test_of_two_homes_the_one_that_remembers_its_loss_is_dropped() -> None:
