@@ -200,7 +200,10 @@ def test_only_a_new_swarm_rotates_logs_and_only_where_nobody_chose_otherwise(
     monkeypatch.setattr(SimEngine, "info", described)
     monkeypatch.setattr(SimEngine, "create_container", created)
     if not is_new:
-        monkeypatch.setattr(init, "LOG_ROTATION_LEVEL", 1_000)
+        cluster = init.Cluster  # as a swarm from before 0.3 has stored it
+        monkeypatch.setattr(
+            init, "Cluster", lambda **fields: cluster(**fields | {"rotates_logs": False})
+        )
     with simulated(1, tmp_path) as shop:
         shop.ok(f"service create -d --no-resolve-image --mode global {flags} --name web busybox")
         shop.wait(5)
