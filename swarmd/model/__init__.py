@@ -31,7 +31,7 @@ has that value (`base`), and a new field is used only from the feature level tha
     node               a node's spec, description and status
     node_names         how a printed command names a node
     node_steps         advice to join, leave, demote or remove a node, and to recover the swarm
-    features           feature levels: which version of swarmd added which feature
+    features           the feature level of each release
     service            a service, the versions of its spec, and the status of its update
     task               one attempt to run one container
     reason             why the leader made a change
