@@ -23,7 +23,7 @@ from tests.unit.daemon.scene import INIT, Scene
 from tests.unit.net.pipe import Pipe, pipe
 
 #: Calls that are answered without a certificate.
-OPEN = {methods.ROOT, methods.JOIN}
+OPEN = {methods.ROOT, methods.JOIN, methods.MEET}
 CALLS = [method for method in methods.RULES if method != methods.STEP]
 
 
