@@ -45,11 +45,6 @@ _TRANSIENT_CODES = (
 )
 
 
-def deploy_commit(host: str, root: Path, job: FollowerJob, spec: BranchSpec) -> str:
-    """Call `send_commit`, and return only its refusal."""
-    return send_commit(host, root, job, spec).refusal
-
-
 def send_commit(host: str, root: Path, job: FollowerJob, spec: BranchSpec) -> FollowerResult:
     """Deploy the commit's project as `swarmd up` does, unless it is unchanged or refused.
 

@@ -73,14 +73,6 @@ class Fate(NamedTuple):
     is_mirrored: bool = False
 
 
-def predict_stranded_slot(view: View, slot: Slot, now: Timestamp) -> Fate:
-    """Predict a stranded slot's fate if its home fails now and the quorum holds.
-
-    The slot must be one that `list_stranded_slots` returns.
-    """
-    return _find_fate(view, slot, _forecast_slot(view, slot, now), now)
-
-
 def _forecast_slot(view: View, slot: Slot, now: Timestamp) -> Recovery:
     service_name, slot_number = slot
     service = view.service_named(service_name)

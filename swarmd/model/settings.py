@@ -622,6 +622,3 @@ def check_swarm_settings(labels: Mapping[str, str]) -> None:
 def check_node_settings(labels: Mapping[str, str]) -> None:
     """Raise InvalidArgumentError if a setting in a node's labels is invalid."""
     check_settings(labels, "node")
-
-
-DEFAULT_MANAGER_GRACE = manager_grace({})

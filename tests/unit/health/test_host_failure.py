@@ -11,7 +11,6 @@ from swarmd.api.extensions import whatif
 from swarmd.cli.format.host_failures import format_failures
 from swarmd.client.http import Json
 from swarmd.explain import forecast
-from swarmd.health.host_failure import DataLoss, Fate, Outcome, predict_stranded_slot
 from swarmd.model.node import Member
 from swarmd.model.settings import MOVE_AFTER, PRIORITY, STICKY
 from swarmd.model.spec import SECOND, ContainerSpec, Mount, RestartCondition
@@ -138,18 +137,21 @@ async def test_a_slot_that_may_move_can_still_find_no_node(move_after: str) -> N
     assert await effects(cluster, "n1", "Outcome", "DelaySeconds") == [("db", "pending", None)]
 
 
-def test_the_fate_of_a_stranded_slot() -> None:
+@pytest.mark.parametrize(
+    ("parts", "has_backup", "loss"),
+    [
+        ({}, False, "all"),
+        ({"container_spec": ContainerSpec(image="db")}, False, "none"),
+        ({}, True, "since-backup"),
+    ],
+)
+async def test_the_fate_of_a_stranded_slot(parts, has_backup, loss) -> None:
     cluster = Cluster()
-    deploy_sticky(cluster)
-    deploy_sticky(cluster, "bare", container_spec=ContainerSpec(image="db"))
-
-    def predict(name: str) -> Fate:
-        return predict_stranded_slot(cluster.tables, (name, 1), cluster.now)
-
-    assert predict("db") == Fate(Outcome.WAITS, None, DataLoss.ALL, None)
-    assert predict("bare") == Fate(Outcome.WAITS, None, DataLoss.NONE, None)
-    back_up(cluster)
-    assert predict("db") == Fate(Outcome.WAITS, None, DataLoss.SINCE_BACKUP, 2 * HOUR + 1)
+    deploy_sticky(cluster, **parts)
+    if has_backup:
+        back_up(cluster)
+    (home,) = cluster.nodes_of("db")
+    assert await effects(cluster, home, "Outcome", "Loss") == [("db", "waits", loss)]
 
 
 async def test_services_that_share_a_home_share_its_fate_and_what_no_backup_holds_is_named() -> (

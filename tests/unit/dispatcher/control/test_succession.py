@@ -18,13 +18,13 @@ from swarmd.model.node import (
     NodeStatus,
     Role,
 )
-from swarmd.model.settings import DEFAULT_MANAGER_GRACE
+from swarmd.model.settings import manager_grace
 from swarmd.store.entry import PutNode
 from swarmd.store.tables import Tables
 from swarmd.store.view import View
 from tests.unit.store.records import cluster
 
-NOW = 10 * DEFAULT_MANAGER_GRACE
+NOW = 10 * manager_grace({})
 LONG_AGO = 1
 JUST_NOW = NOW - 1
 STANDBY = {"swarmd.manager": "yes"}
