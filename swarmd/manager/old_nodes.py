@@ -93,7 +93,8 @@ class OldNodes:
         """As the leader, hear a request for a session.  Raises MixtureError for an old node."""
         if self.refusal:
             self._levels[node_id] = level
-            self._has_old_node_called |= level < OLDEST_LEVEL
+            awaited = list_awaited(self._store.glance(), self._store.node_id, self._levels)
+            self._has_old_node_called |= any(node.id == node_id for node in awaited)
             self._wakeup.ring()
         if level < OLDEST_LEVEL:
             raise MixtureError(explain_mixture("this node"))

@@ -94,12 +94,15 @@ class Hosts:
             if machine.host.address in self.levels
         )
 
-    async def form(self, role, *levels):
+    async def form(self, role, *levels, down=None):
         """Form a swarm whose hosts have these levels, and stop all daemons."""
         for machine in self.world.machines[1:]:
             if not machine.node_id:
                 await self.swarm.join(machine, role)
         await asyncio.sleep(10)
+        if down:
+            self.world.kill(down)
+            await asyncio.sleep(60)
         self.levels = {
             m.host.address: level for m, level in zip(self.world.machines, levels, strict=True)
         }
@@ -192,6 +195,18 @@ def test_a_silent_node_is_given_up_and_refused_when_it_returns_old(
         assert not swarm.third.manager.hears_leader()
         hosts.start(swarm.third)
         await hosts.await_whole()
+
+    monkeypatch.setattr("swarmd.manager.old_nodes.WAIT_S", 60.0)
+    swarm.loop.run_until_complete(story())
+
+
+def test_an_old_node_that_was_down_does_not_prolong_the_wait(swarm, hosts, monkeypatch):
+    async def story():
+        await hosts.form(Role.WORKER, OLD, OLD, OLD, down=swarm.third)
+        hosts.start(swarm.first)
+        hosts.start(swarm.third, is_upgraded=False)
+        await asyncio.sleep(120)
+        assert hosts.read_level() >= OLDEST_LEVEL
 
     monkeypatch.setattr("swarmd.manager.old_nodes.WAIT_S", 60.0)
     swarm.loop.run_until_complete(story())
