@@ -9,6 +9,7 @@ A migration must give the same result in every version that has it, because mana
 log.  `tests/unit/migrations` fails if a stored key goes without one.
 
 levels         raises the level of a swarm from before 0.6.0, and finds its nodes
+backup_secret  recodes the credentials of backups that were stored as UTF-16
 history        the rules by which old log entries became events
 home_labels    turns a node's labels into its homes and old copies
 moved_volumes  finds the copies that moves left before volumes had records

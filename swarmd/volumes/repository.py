@@ -15,6 +15,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from typing import NamedTuple, Protocol
 
 from swarmd.errors import InvalidArgumentError, PreconditionError
+from swarmd.migrations.backup_secret import recode_as_utf8
 from swarmd.model.payload import Secret, unseal
 from swarmd.model.settings import BACKUP, BACKUP_SECRET, BACKUP_TO, value
 from swarmd.model.storage.credentials import PASSWORD, is_key_refusal, read_credentials
@@ -97,7 +98,7 @@ def credentials_in(view: View, crypto: Crypto, secret_name: str) -> dict[str, st
         raise PreconditionError(
             f"there is no secret {secret_name} with the password of the backups: create it first"
         )
-    return read_credentials(unseal(crypto, secret), f"secret {secret_name}")
+    return read_credentials(recode_as_utf8(unseal(crypto, secret)), f"secret {secret_name}")
 
 
 def location_of(view: View) -> str:

@@ -101,7 +101,7 @@ def with_undeclared_volume(spec: ServiceSpec) -> ServiceSpec:
 def has_place(spec: ServiceSpec, declared: Collection[str], mount: WrittenMount) -> bool:
     """Whether the spec, or an image with these `VOLUME` paths, expects a volume at the mount's path.
 
-    Another node has reported the mount, and must not be able to put files anywhere else.
+    Another node has reported the mount, and must not be able to put files outside the task's volumes.
     """
     return mount.target in declared or find_mount(spec, mount.target) is not None
 
