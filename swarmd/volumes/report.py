@@ -19,6 +19,7 @@ from swarmd.model.labels import TASK_ID_LABEL
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.node import Node
 from swarmd.model.storage.merge import FolderQuery, FolderState
+from swarmd.model.storage.written import ANONYMOUS
 from swarmd.peers import methods
 from swarmd.peers.fan_out import for_ready_nodes
 from swarmd.peers.identity import Identity
@@ -210,7 +211,7 @@ class VolumeReports:
         volumes = [
             volume
             for volume in await self._engine.list_volumes()
-            if not (volume.target and self._files and await was_named(self._files, volume))
+            if not await self._was_named(volume)
         ]
         sizes: dict[str, int] = {}
         if with_sizes and volumes:
@@ -230,6 +231,12 @@ class VolumeReports:
             )
             for volume in volumes
         ]
+
+    async def _was_named(self, volume: Volume) -> bool:
+        """Whether the engine lists an anonymous volume although its files have moved."""
+        if self._files is None or not ANONYMOUS.fullmatch(volume.name):
+            return False
+        return await was_named(self._files, volume)
 
     async def _read_stamp(self, volume: Volume) -> bytes | None:
         if self._files and volume.driver == "local" and not volume.target:

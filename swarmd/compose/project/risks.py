@@ -35,12 +35,12 @@ def describe_unmounted(
 
     `named` are the volumes that another warning is about.
     """
-    accounted_for = {*named, *(volume.name for spec in after for volume in volumes(spec))}
+    mounted = (volume.name for spec in after for volume in volumes(spec))
+    # The first replica's own volume has no suffix, so a file can mount it by that name.
+    accounted_for = {source.removesuffix(REPLICA_SUFFIX) for source in (*named, *mounted)}
     for name, spec in sorted(before.items()):
-        if abandoned := sorted(
-            volume_name.removesuffix(REPLICA_SUFFIX)
-            for volume_name in _list_data(spec) - accounted_for
-        ):
+        sources = {source.removesuffix(REPLICA_SUFFIX) for source in _list_data(spec)}
+        if abandoned := sorted(sources - accounted_for):
             yield f"no service mounts volume {', '.join(abandoned)} of {name} any more: its data stays behind"
 
 

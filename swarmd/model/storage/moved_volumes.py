@@ -21,6 +21,7 @@ def describe_moved_volume(volume: str, former_path: str, path: str) -> str:
     """Return why a service does not start with an image that has moved its `VOLUME`."""
     return (
         f"its data is in volume {volume} at {former_path}, but its image now has a VOLUME at {path} "
-        f"instead, which would be empty. Go back to the former image, or mount that volume at {path} "
-        "if the image can read it there. To start empty, mount a new volume at that path"
+        "instead, which would be empty. Go back to the former image. Then dump the data, and load it "
+        f"into a new volume that you mount at {path}. Or mount the old volume there, in a file as an "
+        "external one, if the new image can read its files as they are"
     )
