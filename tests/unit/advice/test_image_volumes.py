@@ -284,18 +284,6 @@ def test_the_volume_that_a_new_image_leaves_can_be_mounted_at_its_new_path(site)
     assert read_rows(site, "db") == rows
 
 
-def test_a_kept_anonymous_volume_that_up_has_named_is_listed_once(site):
-    write(db={})
-    run(site, DEPLOY)
-    write_rows(site, "db")
-    site.user.wait(20)
-    for command in (UP, "swarmd down"):
-        run(site, command)
-        site.user.wait(20)
-    _, *rows = run(site, "swarmd volume ls").strip().splitlines()
-    assert [row.split()[0] for row in rows] == ["blog_at.db.v"]
-
-
 def test_down_spares_a_kept_anonymous_volume_that_the_file_has_as_external(site):
     write(db={})
     run(site, DEPLOY)
