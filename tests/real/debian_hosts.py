@@ -95,6 +95,8 @@ WantedBy=sysinit.target
 _REBOOT_STATUS = 133
 #: A reboot takes long enough for the other hosts to miss this one.
 _FIRMWARE_S = 5.0
+#: So much of a traceback is in the failure, because the journals may be gone when it is read.
+_TRACEBACK_LINES = 40
 _TROUBLE = re.compile(
     r" systemd\[1\]: .*(Failed with result|Failed to start|[Tt]imed out|Killing process"
     r"|Watchdog timeout|code=(killed|dumped)|ordering cycle|Failed unmounting)|\]: Traceback"
@@ -225,7 +227,13 @@ class DebianHost(Host):
         """The units that have failed, timed out or been killed, and any traceback."""
         lines = self.read_journal()
         assert any(" systemd[1]: " in line for line in lines), f"{self.name} has no journal"
-        return list(filter(_TROUBLE.search, lines))
+        return [
+            "\n".join(lines[number - 1 : number + _TRACEBACK_LINES])
+            if "Traceback" in line
+            else line
+            for number, line in enumerate(lines)
+            if _TROUBLE.search(line)
+        ]
 
 
 class Site:

@@ -249,7 +249,7 @@ def test_a_rename_that_is_taken_back_keeps_the_last_backup(site: Site) -> None:
 
 
 def test_neither_another_stack_nor_a_reused_name_opens_a_repository(site: Site) -> None:
-    first, second, _ = site.world.machines
+    first = site.swarm.first
     run(site, "swarmd volume backup blog_db")
     run(site, "swarmd down")
     labels = f"-l {NAMESPACE_LABEL}=shop -l {SHARED_HOME}=shop_db --mount src=blog_data,dst=/d"
@@ -263,7 +263,7 @@ def test_neither_another_stack_nor_a_reused_name_opens_a_repository(site: Site) 
         view = first.daemon.view()
         crypto = first.daemon._ports.crypto
         operation = replace(view.operations()["blog_pg.1/backup"], action=action)
-        former = _list_former_repositories(view, crypto, operation, view.node(second.node_id))
+        former = _list_former_repositories(view, crypto, operation)
         return [repository.service for repository in former]
 
     assert (list_opened(Action.RESTORE), list_opened(Action.BACKUP)) == (["blog_db"], [])
