@@ -346,10 +346,10 @@ def update_and_roll_back(page: Page) -> None:
     spec["TaskTemplate"]["ContainerSpec"]["Env"] = ["WORD=two"]
     page.get_by_label("Spec").fill(json.dumps(spec))
     press(page, "Show plan")
-    confirm(page, "one → two", "Update")
+    confirm(page, "environment.WORD", "Update")
     sees(page, "update completed")
     press(page, "Roll back to the previous settings")
-    confirm(page, "two → one", "Roll back")
+    confirm(page, "environment.WORD", "Roll back")
     sees(page, "rollback completed")
     sees(page, "3 of 3 up to date")
     follow(page, "Spec")

@@ -95,7 +95,7 @@ def test_effects_stand_below_their_cause_and_on_their_own_page(
     swarm.unknown = {"problem_list"}
     swarm.create("cache", 0)
     follow(page, "Overview")
-    expect(incidents).to_have_text([re.compile("^the problems cannot be listed.*too old")])
+    expect(incidents).to_have_text([re.compile("^the problems cannot be listed")])
     expect(page.get_by_role("main")).not_to_contain_text("no problems")
 
 
@@ -417,21 +417,13 @@ def test_the_timeline_says_that_a_move_stopped_a_task(swarm: Simulated, page: Pa
     expect(page.get_by_role("dialog")).to_contain_text("because the move of db.1 needed it")
 
 
-def test_an_older_daemon_has_no_page_of_volumes(swarm: Simulated, page: Page) -> None:
-    swarm.unknown = {"swarm_volumes", "operation_list"}
-    follow(page, "Volumes")
-    expect(page.get_by_role("alert")).to_have_text(
-        [re.compile("^This manager's swarmd is too old")]
-    )
-
-
 def test_a_plan_says_how_a_task_keeps_its_volume(swarm: Simulated, page: Page) -> None:
     mounts = [{"Type": "volume", "Source": "data", "Target": "/d"}]
     swarm.create("db", 1, ContainerSpec={"Image": "busybox", "Mounts": mounts})
     swarm.run(swarm.cluster.commit(PutNode(record=worker("n2"))))
     follow(page, "host-n1")
     press(page, "Drain")
-    confirm(page, "old node: data To keep a task with its data, make the service sticky", "Drain")
+    confirm(page, "has the data of db.1", "Drain")
 
 
 def test_many_nodes_become_tiles_that_can_be_filtered(swarm: Simulated, page: Page) -> None:

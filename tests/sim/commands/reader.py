@@ -59,7 +59,6 @@ _FINAL_REFUSALS = (
     "no such service",
     "there is no stack or service",
     "nothing works on the data",
-    "has left no data behind",
     "is sticky, so name the node",
     "has no backup: check the name",
     "has no earlier revision",
