@@ -166,7 +166,7 @@ def edit_the_file(week: Week) -> None:
     follow(page, "Logs")
     follow(page, "Files")
     press(page, "Show plan")
-    week.agree("after Tuesday", "Deploy")
+    week.agree("environment.TITLE", "Deploy")
     week.await_page("after Tuesday opensesame")
     week.await_state("healthy")
 

@@ -630,10 +630,11 @@ def test_what_cannot_be_protected_is_refused_before_any_change(hosts: Blog) -> N
     everywhere = {"deploy": {"mode": "global"}}
     refusals = {
         "start-first": {"web": REPLICAS_START_FIRST},
+        # Once a single replica has had the volume, several would share its data.
+        "share volume blog_files on": {"web": WEB | {"deploy": {"replicas": 3}}},
         "shares a volume, but it is global": {"web": WEB, "agent": WEB | everywhere},
         "blog_agent: it is global": {"agent": WEB | everywhere},
         "different volumes of one name": {"web": WEB | on("h2"), "worker": WEB | on("h3")},
-        "share volume blog_files on": {"web": WEB | {"deploy": {"replicas": 3}}},
         "no data in named local volumes": {"web": {"volumes": ["/srv:/srv:ro"]}},
     }
     for words, services in refusals.items():

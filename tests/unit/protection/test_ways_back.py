@@ -352,7 +352,9 @@ def test_a_failed_stack_deployment_does_not_end_the_protection(one_host: Blog) -
     blog.up(db=DB, web=WEB)
     blog.run(PROTECT)
     before = blog.labels("db"), blog.labels("web")
-    blog.write_file(db=STACK_DB, web={"image": "broken"})
+    # Unasked, a database does not go back from an image that may be another.
+    goes_back = {"deploy": {"update_config": {"failure_action": "rollback"}}}
+    blog.write_file(db=STACK_DB | goes_back, web={"image": "broken"})
     blog.run("swarmd stack deploy --atomic --resolve-image never -c compose.yaml blog", 1)
     assert (blog.labels("db"), blog.labels("web")) == before
 
