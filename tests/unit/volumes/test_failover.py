@@ -116,7 +116,10 @@ def test_a_shorter_delay_does_not_apply_to_a_node_that_is_down(story: Story) -> 
     [
         ("swarmd node update --availability pause h3", "no other node can run it"),
         ("swarmd node promote h2", "the managers would have no quorum without h2"),
-        (f"{UPDATE} --mount-add type=volume,target=/cache db", "backups leave out /cache of db"),
+        (
+            f"{UPDATE} --mount-add src=far,target=/cache,volume-opt=type=nfs db",
+            "backups leave out /cache of db",
+        ),
     ],
 )
 def test_no_slot_is_fenced_that_could_not_fail_over(
