@@ -142,7 +142,7 @@ def test_the_task_history_keeps_no_image(shop: SmallDisks, monkeypatch, is_built
 
 
 @pytest.mark.slow
-def test_pulled_images_give_way_unless_that_is_turned_off(shop: SmallDisks, monkeypatch) -> None:
+def test_pulled_images_give_way_unless_that_is_turned_off(shop: SmallDisks) -> None:
     images = [f"app:{number}" for number in range(4)]
     for host in shop.swarm.world.machines:
         host.engine.images.add("mine:1")
@@ -151,7 +151,6 @@ def test_pulled_images_give_way_unless_that_is_turned_off(shop: SmallDisks, monk
     shop.other_bytes = 95 * LAYER_BYTES
     shop.wait(6)
     assert shop.list_held(images) == images
-    monkeypatch.setattr(sources, "RANKED", "unknown to a leader before 0.5")
     shop.release(images[-1])
     assert shop.list_held(["mine:1", *images])[:1] == ["mine:1"]
     assert shop.list_held(images) == images[2:]
