@@ -11,7 +11,7 @@ PACKAGE_VENV ?= .venv-package
 RELEASED = 6bb5cd7c
 
 .PHONY: demo demo-down package package-arm64 release releasable docs
-.PHONY: check quick-tests test test-all test-tools booted lint lint-workflows report seeds setup system clean
+.PHONY: check quick-tests test test-all test-benchmarks test-tools booted lint lint-workflows report seeds setup system clean
 
 demo: system setup
 	@$(MAKE) --silent $(BIN)/restic || echo "demo: to back up volumes, install restic 0.17.1 or newer yourself" >&2
@@ -54,19 +54,25 @@ docs: setup
 check: setup
 	@$(MAKE) --no-print-directory --jobs=2 lint quick-tests
 
-# AREA=TEXT: only the files whose path contains it.  RECORD=1: write tests/durations.json.
-SUITE = $(BIN)/python -m tools.suite $(AREA:%=--area %) $(if $(RECORD),--record)
+# AREA=TEXT: only the files whose path contains it.  Without bytecode, each daemon of a test would compile the source again.
+PYTEST = env -u PYTHONDONTWRITEBYTECODE $(BIN)/python -m pytest --instafail --durations=20 $(AREA:%=--area %)
+# Tests with engines wait for half of their time, so a processor takes two of them.
+WORKERS ?= $(shell expr 2 '*' $$(nproc))
+WITH_ENGINES = --numprocesses $(WORKERS) --maxprocesses 8
 
 quick-tests: setup
-	$(SUITE) --tier quick
+	$(PYTEST) --numprocesses auto --tier quick
 
 test: system setup .engine/bin/docker-compose
-	$(SUITE) --tier quick --tier smoke
+	$(PYTEST) --numprocesses auto --tier quick --tier smoke
 
 # SHARD=N: only that shard of the slow tests, with the smoke tier and the upgrade from the release.
-# Files that have passed for this source do not run again.  FRESH=1: forget them first.
 test-all: test-tools
-	$(SUITE) --remember $(if $(FRESH),--fresh) $(SHARD:%=--shard %)
+	$(PYTEST) $(WITH_ENGINES) --tier smoke --tier upgrade --tier slow $(if $(SHARD),--shard $(SHARD),--tier quick)
+
+# A tiny run of each benchmark.
+test-benchmarks: test-tools
+	$(PYTEST) --tier benchmarks tests/benchmarks
 
 $(PACKAGE_VENV)/bin/restic: pyproject.toml requirements.lock tools/get-restic
 	@PYTHON="$(PACKAGE_PYTHON)" tools/system python
@@ -93,7 +99,7 @@ lint-workflows: .actionlint/bin/actionlint
 .actionlint/bin/actionlint:
 	tools/conda-install $(abspath .actionlint) actionlint=1.7
 
-# Lengths of files, counts of modules and words, and times of tests.  They fail nothing.
+# Lengths of files, and counts of modules and words.  They fail nothing.
 report: setup
 	@$(BIN)/python -m tools.report
 
@@ -194,4 +200,4 @@ system:
 	@tools/system
 
 clean:
-	rm -rf $(VENV) $(PACKAGE_VENV) .actionlint .engine .cli .traefik .haproxy .keepalived .rclone .rsync .firewalls .sshd .mirrors .buildx .images .hosts .machine .passed dist
+	rm -rf $(VENV) $(PACKAGE_VENV) .actionlint .engine .cli .traefik .haproxy .keepalived .rclone .rsync .firewalls .sshd .mirrors .buildx .images .hosts .machine dist

@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 from hypothesis import HealthCheck, settings
 from hypothesis.internal.conjecture import providers
+from hypothesis.internal.constants_ast import Constants
 
 _ROOT = Path(__file__).parents[1]
 pytest.register_assert_rewrite(
@@ -17,6 +18,7 @@ pytest_plugins = [
     "tests.missing_tools",
     "tests.selection",
     "tests.time_limit",
+    "tests.workers",
 ]
 #: It boots a machine, mostly in emulation: only `make booted` runs it.
 collect_ignore = ["machine"]
@@ -30,9 +32,9 @@ settings.load_profile("seeded")
 
 @pytest.hookimpl(trylast=True)
 def pytest_configure() -> None:
-    """Seeded examples must not depend on which tests run: Hypothesis draws constants of imports."""
+    """Seeded examples must not change with the source, whose constants Hypothesis would draw."""
     if settings().derandomize:
-        pytest.MonkeyPatch().setattr(providers, "is_local_module_file", lambda _path: False)
+        pytest.MonkeyPatch().setattr(providers, "constants_from_imports", lambda _: Constants())
 
 
 @pytest.hookimpl(wrapper=True)

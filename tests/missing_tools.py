@@ -8,7 +8,7 @@ from functools import cache
 
 import pytest
 
-from tools.tiers import ENGINE_FOLDERS, ROOT, get_folder
+from tests.tiers import ENGINE_FOLDERS, ROOT, get_folder
 
 
 @pytest.hookimpl(wrapper=True)

@@ -1,23 +1,30 @@
-"""Selects tests by `--tier`, `--shard` and `--area` (`tools/tiers.py`).
+"""Selects tests by `--tier`, `--shard` and `--area` (`tests/tiers.py`).
 
 A plain `pytest` runs the quick tier.  With a path, `-m` or one of these options, all tiers count.
 """
 
-from collections import Counter
-from functools import cache
 from pathlib import Path
 
 import pytest
 
-from tools import tiers
-from tools.tiers import ROOT, SHARDS, STRIPED, Tier
+from tests import tiers
+from tests.tiers import ROOT, SHARDS, Tier
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     names = [tier.value for tier in Tier]
     parser.addoption("--tier", action="append", choices=names, help="run this tier; repeatable")
-    parser.addoption("--shard", type=int, choices=SHARDS, help="of the slow tier, run this shard")
+    parser.addoption(
+        "--shard",
+        type=lambda text: tiers.choose_shard() if text == "auto" else int(text),
+        choices=SHARDS,
+        help="of the slow tier, run this shard; `auto` derives it from the source",
+    )
     parser.addoption("--area", default="", help="run the files whose path contains this text")
+
+
+def pytest_report_header(config: pytest.Config) -> list[str]:
+    return [f"SHARD={config.option.shard}"] if config.option.shard else []
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
@@ -32,26 +39,17 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    selected = _get_selected_tiers(config)
-    positions = Counter()
+    item_tiers = {
+        item: tiers.get_tier(item.nodeid, {mark.name for mark in item.iter_markers()})
+        for item in items
+    }
     deselected = set()
-    for item in items:
-        if not item.path.is_relative_to(ROOT):
-            continue
-        file = str(item.path.relative_to(ROOT))
-        marks = {mark.name for mark in item.iter_markers()}
-        tier = tiers.get_tier(file, marks)
-        is_striped = tier is Tier.SLOW and STRIPED in marks
-        item.user_properties.append(("tier", STRIPED if is_striped else tier))
-        positions[file] += is_striped
-        if selected and tier not in selected:
-            deselected.add(item)
-        elif tier is Tier.SLOW and config.option.shard:
-            shard = (
-                tiers.assign_stripe(file, positions[file]) if is_striped else _load_shards()[file]
-            )
-            if shard != config.option.shard:
-                deselected.add(item)
+    if selected := _get_selected_tiers(config):
+        deselected |= {item for item, tier in item_tiers.items() if tier and tier not in selected}
+    if shard := config.option.shard:
+        slow = [item for item, tier in item_tiers.items() if tier is Tier.SLOW]
+        shards = tiers.assign_shards(item.nodeid for item in slow)
+        deselected |= {item for item in slow if shards[tiers.get_unit(item.nodeid)] != shard}
     config.hook.pytest_deselected(items=list(deselected))
     items[:] = [item for item in items if item not in deselected]
 
@@ -63,8 +61,3 @@ def _get_selected_tiers(config: pytest.Config) -> set[Tier]:
         return set(map(Tier, option.tier))
     has_paths = config.args_source is pytest.Config.ArgsSource.ARGS
     return set() if has_paths or option.markexpr or option.shard or option.area else {Tier.QUICK}
-
-
-@cache
-def _load_shards() -> dict[str, int]:
-    return tiers.assign_shards(tiers.list_test_files(), tiers.load_durations())

@@ -8,16 +8,12 @@ import re
 import subprocess
 import sys
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 from statistics import median
 
-from tools import tiers
-from tools.tiers import ROOT, SHARDS, Tier
-
+ROOT = Path(__file__).parents[1]
 _LARGEST = 5
-#: CI first installs its tools on one processor, and runs lint and the quick tier on the other.
-_CI_SETUP_S = 780
 
 
 def main() -> None:
@@ -27,7 +23,6 @@ def main() -> None:
         "Tests, benchmarks and tools": _describe_code("tests", "benchmarks", "tools"),
         "Modules of swarmd that are loaded at the start": _describe_imports(),
         "The manual": _describe_manual(),
-        "Recorded times of the tests": _describe_durations(),
     }
     for heading, lines in sections.items():
         print(heading)
@@ -73,36 +68,6 @@ def list_terms(heading: str) -> list[str]:
     section = glossary.split(f"\n## {heading}\n")[1].split("\n## ")[0]
     cells = re.findall(r"(?m)^\| (.+?) \|", section)[1:]
     return [term for cell in cells for term in cell.split(", ")]
-
-
-def _describe_durations() -> Iterator[str]:
-    durations = tiers.load_durations()
-    files = tiers.list_test_files()
-    totals = {tier: sum(seconds.values()) for tier, seconds in durations.items()}
-    for tier, total in totals.items():
-        yield f"{total / 60:7.1f} minutes: {tier}"
-    minutes = [(_CI_SETUP_S + seconds) / 60 for seconds in _estimate_shards(files, durations)]
-    yield f"CI, by its shard: about {min(minutes):.0f} to {max(minutes):.0f} minutes"
-    unrecorded = set(files).difference(*durations.values())
-    yield f"{len(unrecorded)} of {len(files)} files have no time; `make test-all RECORD=1` records it"
-
-
-def _estimate_shards(files: Sequence[str], durations: tiers.Durations) -> Iterator[float]:
-    """Yield the seconds that the run of each shard takes."""
-
-    def estimate_tier(tier: str) -> float:
-        return sum(tiers.share_time(file, seconds) for file, seconds in durations[tier].items())
-
-    common_s = estimate_tier(Tier.SMOKE) + estimate_tier(Tier.UPGRADE)
-    common_s += estimate_tier(tiers.STRIPED) / len(SHARDS)
-    booting = set(tiers.list_booting_files())
-    costs = tiers.estimate_costs(files, durations)
-    shards = tiers.assign_shards(files, durations)
-    for shard in SHARDS:
-        own = {file for file in files if shards[file] == shard}
-        together_s = common_s + sum(costs[file] for file in own - booting)
-        longest_s = max((durations[Tier.SLOW].get(file, 0) for file in own - booting), default=0)
-        yield max(together_s, longest_s) + sum(costs[file] for file in own & booting)
 
 
 def _list_largest(heading: str, sizes: Mapping[str, int]) -> Iterator[str]:

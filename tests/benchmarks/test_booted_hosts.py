@@ -1,4 +1,4 @@
-"""The benchmarks that boot hosts with systemd, and so run alone (`tools/tiers.py`)."""
+"""The benchmarks that boot hosts with systemd."""
 
 import pytest
 

@@ -15,30 +15,11 @@ from tests.real.swarm import RealSwarm
 from tools.lab import stores
 from tools.lab.lab import EngineOptions, Lab
 from tools.lab.unix_http import call
-from tools.tiers import Tier, load_durations
 
 #: Made by `tools/get-engine .engine`, unless $SWARMD_TEST_ENGINE names another folder.
 _ENGINE = Path(__file__).parents[2] / ".engine"
-_HERE = Path(__file__).parent
 _NODES = 3
 _OLDEST = 26
-#: Modules that take this long go first, so that parallel runs end at about the same time.
-_LONG_S = 200
-
-
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Long modules first, then those that share a swarm: any other module in between ends it."""
-    durations = load_durations().get(Tier.SLOW, {})
-
-    def rank(item: pytest.Item) -> tuple[int, float]:
-        if mark := item.getparent(pytest.Module).get_closest_marker("shares_swarm"):
-            return 1, mark.kwargs.get("managers", 2)
-        seconds = durations.get(item.nodeid.partition("::")[0], 0)
-        return (0 if seconds >= _LONG_S else 2), -seconds
-
-    places = [at for at, item in enumerate(items) if item.path.is_relative_to(_HERE)]
-    for at, item in zip(places, sorted((items[at] for at in places), key=rank), strict=True):
-        items[at] = item
 
 
 @pytest.fixture(scope="session")

@@ -3,6 +3,7 @@
 To look at one that fails: `python -m swarmd.sim --seed N`, with the options that its report names.
 """
 
+from collections.abc import Callable
 from functools import partial
 
 import pytest
@@ -53,8 +54,8 @@ CASES = [
 ]
 
 
-@pytest.mark.striped
-@pytest.mark.parametrize("outcome", CASES, indirect=True)
-def test_what_was_broken_and_healed_is_well(outcome: Outcome) -> None:
+@pytest.mark.parametrize("simulate", CASES)
+def test_what_was_broken_and_healed_is_well(simulate: Callable[[], Outcome]) -> None:
+    outcome = simulate()
     assert not outcome.violation, outcome.report
     assert outcome.answered > 0

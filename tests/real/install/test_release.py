@@ -15,9 +15,9 @@ from swarmd import __version__
 from tests.real.booted import booted
 from tests.real.install.helpers.package import SLEEP, container, form_swarm, nodes, running
 from tests.real.packages import newest
+from tests.tiers import ROOT
 from tools import components
 from tools.lab.swarmd import PACKAGE_VENV
-from tools.tiers import ROOT
 
 pytestmark = pytest.mark.real
 

@@ -4,8 +4,6 @@ import pytest
 
 from tests.sim.commands.sequences import draw, run
 
-pytestmark = pytest.mark.striped
-
 
 @pytest.mark.parametrize("seed", [*range(1, 9), 11, 13, 14, 26, 28, 39])
 def test_no_sequence_loses_a_row(seed: int) -> None:

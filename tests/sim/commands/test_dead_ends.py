@@ -6,8 +6,6 @@ import pytest
 
 from tests.sim.commands.sequences import draw, run
 
-pytestmark = pytest.mark.striped
-
 #: Advice that did not end its trouble: a seed, and how many of its steps lead there.
 DEAD_ENDS = {
     "an app needs a grant for the image of its take-over": (9, 9),

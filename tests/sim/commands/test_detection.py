@@ -15,8 +15,6 @@ from tests.real.versions import LATEST, LEVEL_9, LEVEL_10, SOURCE, unpacked
 from tests.sim.commands import sequences
 from tests.sim.commands.sequences import run, search, shrink
 
-pytestmark = pytest.mark.striped
-
 #: The faults of 0.4.0: the steps that each needs, so that hopeless seeds are skipped, and its words.
 RELEASED_FAULTS = {
     "a rollback across a rename starts on an old copy": (

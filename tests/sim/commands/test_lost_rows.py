@@ -4,8 +4,6 @@ import pytest
 
 from tests.sim.commands.sequences import STORES, draw, draw_commands, run
 
-pytestmark = pytest.mark.striped
-
 _ROLLBACK = "swarmd stack rollback --no-resolve-image --detach blog"
 _BACK_UP = "swarmd volume backup blog_{db}"
 _SCALE_AWAY = "swarmd service scale --detach blog_{db}=0"

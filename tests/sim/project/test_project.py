@@ -8,8 +8,6 @@ import pytest
 from swarmd.volumes.take_over.copies import Copies
 from tests.sim.project.workload import run_seed
 
-pytestmark = pytest.mark.striped
-
 
 @pytest.mark.parametrize("seed", os.environ.get("SWARMD_TEST_SEEDS", "3 11 16").split())
 def test_a_project_keeps_its_writes_and_gets_its_edits(seed: str, tmp_path: Path) -> None:

@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-from tools.tiers import ROOT
+from tests.tiers import ROOT
 
 pytestmark = pytest.mark.slow
 
