@@ -7,7 +7,11 @@ the order of a set, a memory address or a real clock.
 import hashlib
 from collections.abc import Callable
 
+import msgspec
+
 from swarmd.ports import Seconds
+
+_ENCODER = msgspec.msgpack.Encoder()
 
 
 class Trace:
@@ -22,7 +26,7 @@ class Trace:
     def __call__(self, *parts: object) -> None:
         """Record an event.  Its parts must be strings, numbers or bytes."""
         now = self._now()
-        self._digest.update(repr((round(now, 6), *parts)).encode())
+        self._digest.update(_ENCODER.encode((now, parts)))
         if self.listener is not None:
             self.listener(now, parts)
 
