@@ -12,6 +12,7 @@ from random import Random
 from swarmd.agent.description import NodeFacts
 from swarmd.daemon.daemon import Daemon
 from swarmd.errors import StateError
+from swarmd.gossip.settings import GossipSettings
 from swarmd.lib.tasks import leaves
 from swarmd.manager.manager import Manager
 from swarmd.model.containers.docker_socket import SWARMD_PATH, HeldSocket
@@ -109,6 +110,9 @@ class World:
         self.follower: Follower | None = None
         #: The `--allow` options of the daemons that start from now on.
         self.grants: tuple[str, ...] = ()
+        #: Their limits and intervals.
+        self.raft = RAFT
+        self.gossip = GossipSettings()
         self.storage = Storage()
         self.segment = Segment(self.fabric)
         self.machines = [self._machine(number) for number in range(1, count + 1)]
@@ -194,7 +198,7 @@ class World:
             echo=Probes(self.fabric, host),
         )
         facts = NodeFacts(hostname=host.name, grants=self.grants, held_socket=machine.held_socket)
-        settings = NodeSettings(facts=facts, raft=RAFT)
+        settings = NodeSettings(facts=facts, raft=self.raft, gossip=self.gossip)
         machine.daemon = Daemon(ports, settings)
         machine.is_up = machine.is_leaving = False
         machine.undisturbed_since = machine.started_at = self.loop.now

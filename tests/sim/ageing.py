@@ -22,7 +22,7 @@ from swarmd.sim.workloads.data import set_up_backups
 from swarmd.sim.world import RAFT, Machine
 from swarmd.store.view import View
 from tests.advice import Terminal, terminal
-from tests.unit.daemon.swarm import Swarm
+from tests.unit.daemon.swarm import CalmSwarm
 
 _RELEASES_A_DAY = 5
 #: What a disk has, and what each built image takes of it.
@@ -170,7 +170,8 @@ def open_site(folder: Path, other_bytes: int) -> Iterator[Site]:
         for snapshot in [one for one in listed if one.host == host][: -sum(keep.values())]:
             listed.remove(snapshot)
 
-    swarm = Swarm(1)
+    swarm = CalmSwarm(1)
+    swarm.world.raft = _SLOW_RAFT
     save_before = SimArchive.save
     run = swarm.loop.run_until_complete
     with contextlib.ExitStack() as stack:
@@ -178,7 +179,6 @@ def open_site(folder: Path, other_bytes: int) -> Iterator[Site]:
         patch = stack.enter_context(pytest.MonkeyPatch.context())
         site = Site(stack.enter_context(terminal(swarm)), folder, other_bytes)
         patch.setenv("DOCKER_CONFIG", str(folder))
-        patch.setattr("swarmd.sim.world.RAFT", _SLOW_RAFT)
         # No timer notices the skipped hours.
         patch.setattr(prune, "PERIOD_S", 5)
         patch.setattr("swarmd.manager.stack_expiry._MAX_RETRY_INTERVAL_S", 5)

@@ -11,14 +11,13 @@ import tempfile
 from collections.abc import Mapping, Sequence
 
 import pytest
-from msgspec.structs import replace
 
 from swarmd.sim import world
 from tests import advice
 from tests.sim.commands.guarded import GuardedUser
 from tests.sim.commands.plain import PlainUser
 from tests.sim.commands.user import InterruptibleTerminal
-from tests.unit.daemon.swarm import Swarm
+from tests.unit.daemon.swarm import CALM_RAFT, Swarm
 
 #: With their weights.  `{db}` is the database's present name, and `a|b` is one of the two.
 STEPS = {
@@ -145,8 +144,6 @@ GUARDED_STEPS = {
     "take_back service|stack|failed": 4,
     "take_down": 1.5,
 }
-#: Raft's idle turns would take a quarter of the time.  Its elections keep their timeouts.
-_RAFT = replace(world.RAFT, heartbeat_s=0.15, turn_s=0.15)
 LENGTH = 16
 _WEAR_LENGTH = 3
 _MAX_TRIES = 10
@@ -243,7 +240,7 @@ def _choose(weights: Mapping[str, float], chance: random.Random, count: int = LE
 def run(seed: int, steps: Sequence[str], only: str = "") -> str:
     """The first broken rule, of those that match `only`; empty if all hold.  Prints the commands."""
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(world, "RAFT", _RAFT)
+        patch.setattr(world, "RAFT", CALM_RAFT)  # as the simulators of all releases take it
         patch.setattr("swarmd.wire.backup._key", _derive_key_quickly)
         return _run_on(Swarm(seed), seed, steps, only)
 

@@ -12,7 +12,7 @@ from swarmd.sim.workloads.client import Client
 from swarmd.sim.workloads.data import set_up_backups
 from swarmd.sim.world import Machine
 from tests.advice import Terminal, terminal
-from tests.unit.daemon.swarm import Swarm
+from tests.unit.daemon.swarm import CalmSwarm
 
 DATA = volume_path("data")
 ROW = "a committed row"
@@ -112,7 +112,7 @@ class Site:
 
 @pytest.fixture
 def site(tmp_path: Path) -> Iterator[Site]:
-    swarm = Swarm()
+    swarm = CalmSwarm()
     try:
         swarm.loop.run_until_complete(swarm.found())
         with terminal(swarm) as user:

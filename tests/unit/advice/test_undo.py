@@ -26,7 +26,7 @@ from tests.advice import find_commands, terminal
 from tests.unit.advice.conftest import Site
 from tests.unit.advice.helpers.projects import UP, write_project
 from tests.unit.advice.helpers.sources import edit
-from tests.unit.daemon.swarm import Swarm
+from tests.unit.daemon.swarm import CalmSwarm
 
 pytestmark = pytest.mark.slow
 
@@ -115,7 +115,7 @@ class Blog(Site):
 def blog(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch) -> Iterator[Blog]:
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("DOCKER_CONFIG", str(tmp_path))
-    swarm = Swarm()
+    swarm = CalmSwarm()
     means = getattr(request, "param", "mirror")
     for machine in swarm.world.machines:
         machine.engine.has_pool = "mirror" in means or "pool" in means

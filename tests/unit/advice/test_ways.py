@@ -22,7 +22,7 @@ from tests.advice import terminal
 from tests.sim.commands import ways
 from tests.unit.advice.conftest import ROW, Site
 from tests.unit.advice.helpers.daily import run
-from tests.unit.daemon.swarm import Swarm
+from tests.unit.daemon.swarm import CalmSwarm
 
 pytestmark = pytest.mark.slow
 
@@ -123,7 +123,7 @@ class Blog:
 
 @contextlib.contextmanager
 def open_blog(way: str, folder: Path) -> Iterator[Blog]:
-    swarm = Swarm()
+    swarm = CalmSwarm()
     folder.mkdir(exist_ok=True)
     try:
         swarm.loop.run_until_complete(swarm.found())

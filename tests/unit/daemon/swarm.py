@@ -5,20 +5,26 @@ import json
 from collections.abc import Callable
 
 import pytest
+from msgspec.structs import replace
 
 from swarmd.api.message import Request
 from swarmd.ca.tokens import join_token
 from swarmd.daemon import preflight
 from swarmd.engine.version import ApiVersion
+from swarmd.gossip.settings import GossipSettings
 from swarmd.model.node import Node, Role
 from swarmd.ports import Engine, EngineInfo
 from swarmd.sim.loop import SimLoop
-from swarmd.sim.world import Machine, World
+from swarmd.sim.world import RAFT, Machine, World
 from swarmd.wire.swarm import JoinRequest
 from tests.unit.daemon.scene import INIT
 
 API = ApiVersion(1, 51)
 WITHIN_S = 30.0
+#: Fewer idle turns.  Elections keep their timeouts.
+CALM_RAFT = replace(RAFT, heartbeat_s=0.15, turn_s=0.15)
+#: Fewer probes.  A suspect keeps its time to answer.
+_CALM_GOSSIP = GossipSettings(probe_interval_s=1.0, suspicion_multiplier=0.6)
 
 
 class Swarm:
@@ -116,3 +122,15 @@ class Swarm:
         )
         assert self.first.daemon is not None
         await self.first.daemon.nouns.handlers()["node_update"](request)
+
+
+class CalmSwarm(Swarm):
+    """For long stories, in which idle Raft members and gossip would take half of the CPU time.
+
+    It notices a death a second or two later, so a test of that delay needs the plain `Swarm`.
+    """
+
+    def __init__(self, seed: int = 1, hosts: int = 3) -> None:
+        super().__init__(seed, hosts)
+        self.world.raft = CALM_RAFT
+        self.world.gossip = _CALM_GOSSIP

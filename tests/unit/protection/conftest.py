@@ -10,7 +10,7 @@ from swarmd.model.settings import home_label
 from swarmd.sim.world import Machine
 from tests.advice import terminal
 from tests.unit.advice.conftest import Site
-from tests.unit.daemon.swarm import Swarm
+from tests.unit.daemon.swarm import CalmSwarm
 
 UP = "swarmd up --pull never --remove-orphans"
 PROTECT = "swarmd protect --yes --backup-to s3:https://127.0.0.1:1/bucket"
@@ -93,7 +93,7 @@ def one_host(
         monkeypatch.setenv(name, str(tmp_path))
     for name in ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"):
         monkeypatch.setenv(name, "a key")
-    swarm = Swarm(hosts=getattr(request, "param", 3))
+    swarm = CalmSwarm(hosts=getattr(request, "param", 3))
     try:
         swarm.loop.run_until_complete(swarm.found())
         with terminal(swarm) as user:

@@ -15,7 +15,7 @@ from swarmd.sim.workloads.client import Client
 from swarmd.sim.workloads.data import DataChecks, set_up_backups
 from swarmd.sim.world import Machine
 from swarmd.store.view import View
-from tests.unit.daemon.swarm import Swarm
+from tests.unit.daemon.swarm import CalmSwarm
 
 DUMPS = {settings.BACKUP_COMMAND: "dump", settings.RESTORE_COMMAND: "load"}
 WITHIN_S = 120.0
@@ -25,7 +25,7 @@ class Scene:
     """The slot begins on the worker `home`; `other` is a worker too.  `DataChecks` watch it."""
 
     def __init__(self, managers: int = 1, seed: int = 1, spares: int = 0) -> None:
-        self.swarm = Swarm(seed, hosts=managers + spares + 2)
+        self.swarm = CalmSwarm(seed, hosts=managers + spares + 2)
         self.world = self.swarm.world
         self.client = Client(self.swarm.world)
         self.managers = self.world.machines[:managers]
