@@ -238,7 +238,10 @@ def _choose(weights: Mapping[str, float], chance: random.Random, count: int = LE
 
 
 def run(seed: int, steps: Sequence[str], only: str = "") -> str:
-    """The first broken rule, of those that match `only`; empty if all hold.  Prints the commands."""
+    """The first broken rule, of those that match `only`; empty if all hold.  Prints the commands.
+
+    With `only`, no advice is tried on the way.
+    """
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(world, "RAFT", CALM_RAFT)  # as the simulators of all releases take it
         patch.setattr("swarmd.wire.backup._key", _derive_key_quickly)

@@ -56,6 +56,10 @@ def test_advice_that_was_a_dead_end_for_a_stack(seed: int, steps: str) -> None:
     assert run(seed, steps.split(";")) == ""
 
 
+def test_the_user_agrees_to_a_hand_back_without_the_files_of_a_removed_service() -> None:
+    assert run(1, ["swarmd service rm blog_web", "hand_back home"]) == ""
+
+
 def test_advice_leads_out_of_a_failed_save(capsys: pytest.CaptureFixture[str]) -> None:
     assert run(203, draw(203)[:18]) == ""
     story = capsys.readouterr().out

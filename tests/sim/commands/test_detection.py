@@ -151,27 +151,30 @@ PLANTED_IN_FORECAST = {
 }
 
 
+@pytest.fixture(scope="session")
+def releases(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """The folder of all releases, so that each is compiled only once."""
+    return tmp_path_factory.mktemp("releases")
+
+
 @pytest.mark.parametrize(("pattern", "words"), RELEASED_FAULTS.values(), ids=RELEASED_FAULTS)
-def test_the_seeds_find_a_fault_of_the_release(pattern: str, words: str, tmp_path: Path) -> None:
-    assert "blog_data" in search_with(LEVEL_9, pattern, words, tmp_path)
+def test_the_seeds_find_a_fault_of_the_release(pattern: str, words: str, releases: Path) -> None:
+    assert "blog_data" in search_with(LEVEL_9, pattern, words, releases)
 
 
 @pytest.mark.parametrize(("pattern", "words"), FALSE_PROMISES.values(), ids=FALSE_PROMISES)
-def test_the_disasters_find_a_false_promise(pattern: str, words: str, tmp_path: Path) -> None:
-    assert "has not returned as forecast" in search_with(LEVEL_10, pattern, words, tmp_path)
+def test_the_disasters_find_a_false_promise(pattern: str, words: str, releases: Path) -> None:
+    assert "has not returned as forecast" in search_with(LEVEL_10, pattern, words, releases)
 
 
 @pytest.mark.parametrize(("pattern", "words"), UNSAFE_DEFAULTS.values(), ids=UNSAFE_DEFAULTS)
-def test_the_seeds_find_an_unsafe_default(
-    pattern: str, words: str, tmp_path_factory: pytest.TempPathFactory
-) -> None:
-    folder = tmp_path_factory.getbasetemp() / "latest release"  # which is compiled only once
-    assert re.search(words, search_with(LATEST, pattern, words, folder))
+def test_the_seeds_find_an_unsafe_default(pattern: str, words: str, releases: Path) -> None:
+    assert re.search(words, search_with(LATEST, pattern, words, releases))
 
 
-def search_with(version: Path, pattern: str, words: str, folder: Path) -> str:
+def search_with(version: Path, pattern: str, words: str, releases: Path) -> str:
     """The first such failure with the code of that version, or the last line of an error."""
-    code = unpacked(version / SOURCE, folder)
+    code = unpacked(version / SOURCE, releases / version.name)
     program = "import sys; from tests.sim.commands.sequences import search; sys.exit(search(*sys.argv[1:]) or 2)"
     done = subprocess.run(
         [sys.executable, "-c", program, pattern, words],

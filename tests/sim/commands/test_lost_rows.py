@@ -1,9 +1,13 @@
-"""Sequences of the real commands that have once lost rows."""
+"""Sequences of the real commands that have once lost rows.
+
+They try no advice on the way: `test_commands.py` and `test_dead_ends.py` do that.
+"""
 
 import pytest
 
-from tests.sim.commands.sequences import STORES, draw, draw_commands, run
+from tests.sim.commands.sequences import STORES, draw_commands, draw_plain, run
 
+_ANY_RULE = "."
 _ROLLBACK = "swarmd stack rollback --no-resolve-image --detach blog"
 _BACK_UP = "swarmd volume backup blog_{db}"
 _SCALE_AWAY = "swarmd service scale --detach blog_{db}=0"
@@ -74,7 +78,7 @@ FOUND = {
         604,
         "save_swarm;swarmd stop;move db;replace home;restore_swarm;swarmd down;rename remove",
     ),
-    "a stack file prunes the owner of a lost home": (147, ";".join(draw(147))),
+    "a stack file prunes the owner of a lost home": (147, ";".join(draw_plain(147))),
     "a service leaves a home during its move": (716, ";".join(draw_commands(716))),
     "a restored swarm repeats the id of a task": (1785, ";".join(draw_commands(1785))),
     "a finished one-off keeps its home from the nodes that its constraints exclude": (
@@ -84,10 +88,6 @@ FOUND = {
     "a fail-over is promised in the minutes after a restore of the swarm": (
         1,
         "save_swarm;restore_swarm;finish;free_placement;promote;protect;disaster host db",
-    ),
-    "the user agrees to a hand-back without the files of a removed service": (
-        1,
-        "swarmd service rm blog_web;hand_back home",
     ),
     "a volume that no service mounts is pruned after a second join": (
         41,
@@ -106,7 +106,7 @@ FOUND = {
 
 @pytest.mark.parametrize(("seed", "steps"), FOUND.values(), ids=FOUND)
 def test_a_sequence_that_has_lost_rows(seed: int, steps: str) -> None:
-    assert run(seed, steps.split(";")) == ""
+    assert run(seed, steps.split(";"), _ANY_RULE) == ""
 
 
 @pytest.mark.parametrize("store", STORES)
@@ -115,7 +115,7 @@ def test_a_plain_stack_meets_each_way_in_which_0_6_lost_rows(store: str) -> None
         "share ro;edit;job db;job web;replicas web 2;evict home;crash home;pin home;order start-first;"
         "replicas db 2;replicas db 1;rename beside"
     )
-    assert run(1, [store, *steps.split(";")]) == ""
+    assert run(1, [store, *steps.split(";")], _ANY_RULE) == ""
 
 
 @pytest.mark.parametrize(
@@ -127,4 +127,4 @@ def test_a_plain_stack_meets_each_way_in_which_0_6_lost_rows(store: str) -> None
     ],
 )
 def test_a_restored_swarm_has_missed_a_handover(steps: str) -> None:
-    assert run(1, steps.split(";")) == ""
+    assert run(1, steps.split(";"), _ANY_RULE) == ""
