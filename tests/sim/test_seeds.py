@@ -27,29 +27,32 @@ def as_if_large(seed, mix):
 ALONE = Mix(managers=1, workers=4, faults=("stall",))
 APPLICATION = Mix(application=True, workers=0)
 SITE = Mix(ledger=True, managers=1)
+#: Each workload, and each variant that the number of a seed chooses.  `make seeds` runs more.
 RUNS = {
-    **{f"seed {seed}": partial(run, seed) for seed in range(30)},
-    **{f"fleet {seed}": partial(run, seed, mix=Mix(fleet=True)) for seed in range(4)},
-    **{f"mirrors {seed}": partial(run, seed, mix=Mix(fleet=True)) for seed in (5, 8, 14)},
-    **{f"application {seed}": partial(run, seed, mix=APPLICATION) for seed in range(6)},
-    **{f"routes {seed}": partial(run, seed, mix=Mix(routes=True)) for seed in range(2)},
-    **{f"tenant {seed}": partial(run, seed, mix=Mix(tenant=True)) for seed in range(2)},
+    # Seeds 2, 3 and 4 add variants of the usual workload, and `test_digest.py` runs seed 5.
+    **{f"seed {seed}": partial(run, seed) for seed in range(5)},
+    "fleet 0": partial(run, 0, mix=Mix(fleet=True)),
+    "shared volumes 3": partial(run, 3, mix=Mix(fleet=True)),
+    **{f"mirrors {seed}": partial(run, seed, mix=Mix(fleet=True)) for seed in (5, 8)},
+    **{f"application {seed}": partial(run, seed, mix=APPLICATION) for seed in range(2)},
+    "routes 0": partial(run, 0, mix=Mix(routes=True)),
+    "tenant 0": partial(run, 0, mix=Mix(tenant=True)),
     "logins 0": partial(run, 0, mix=Mix(tenant=True, logins=True)),
-    "previews 0": partial(run, 0, mix=Mix(previews=True)),
     "previews 1": partial(run, 1, mix=Mix(previews=True)),  # the leader stalls during a TTL
-    **{f"canaries {seed}": partial(run, seed, mix=Mix(canaries=True)) for seed in range(2)},
-    **{f"verdicts {n}": partial(run, n, mix=Mix(canaries=True, routes=True)) for n in range(2)},
-    **{f"followers {n}": partial(run, n, mix=Mix(followers=True, workers=0)) for n in (1, 2)},
-    **{f"ledger {seed}": partial(run, seed, mix=SITE) for seed in range(2)},
+    "canaries 0": partial(run, 0, mix=Mix(canaries=True)),
+    "verdicts 0": partial(run, 0, mix=Mix(canaries=True, routes=True)),
+    "followers 1": partial(run, 1, mix=Mix(followers=True, workers=0)),
+    "ledger 0": partial(run, 0, mix=SITE),
     "floating 1": partial(run, 1, mix=Mix(ledger=True, floating=True, managers=1)),
-    **{f"as if large {seed}": partial(as_if_large, seed, Mix()) for seed in range(2)},
+    "as if large 0": partial(as_if_large, 0, Mix()),
     "an application as if large": partial(as_if_large, 0, APPLICATION),
-    **{f"alone {seed}": partial(run, seed, mix=ALONE) for seed in range(3)},
-    **{f"managers {seed}": partial(run, seed, mix=Mix(only_managers=True)) for seed in range(60)},
+    "alone 0": partial(run, 0, mix=ALONE),
+    **{f"managers {seed}": partial(run, seed, mix=Mix(only_managers=True)) for seed in range(30)},
 }
-#: `make test` runs the first seed of each workload.
+#: `make test` runs these, which take about a minute.
+SMOKE = ("seed 0", "fleet 0", "application 0", "logins 0", "verdicts 0", "ledger 0", "managers 0")
 CASES = [
-    pytest.param(job, id=name, marks=[pytest.mark.smoke] if name.endswith(" 0") else [])
+    pytest.param(job, id=name, marks=[pytest.mark.smoke] if name in SMOKE else [])
     for name, job in RUNS.items()
 ]
 
