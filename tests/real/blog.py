@@ -41,14 +41,6 @@ class Post(NamedTuple):
 @contextlib.contextmanager
 def open_blog(swarm: RealSwarm, folder: Path) -> Iterator["Blog"]:
     """An installed site without posts.  The hosts are reset before and after, and form no swarm."""
-    with prepare_blog(swarm, folder) as blog:
-        blog.install()
-        yield blog
-
-
-@contextlib.contextmanager
-def prepare_blog(swarm: RealSwarm, folder: Path) -> Iterator["Blog"]:
-    """The same with only the images in a registry, and an empty project folder."""
     swarm.reset()
     with outside_registry(swarm, folder) as registry:
         try:
@@ -56,6 +48,7 @@ def prepare_blog(swarm: RealSwarm, folder: Path) -> Iterator["Blog"]:
             blog.push(mariadb(), "mariadb:latest")
             blog.release("1")
             blog.project.mkdir()
+            blog.install()
             yield blog
         finally:
             swarm.reset()

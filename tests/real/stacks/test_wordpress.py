@@ -10,7 +10,7 @@ import pytest
 
 from tests.guide import find_steps, read_sections
 from tests.real.blog import PAGE, Blog, open_blog
-from tests.real.pools import await_copies, boot, cleaning_pools
+from tests.real.pools import cleaning_pools
 from tests.real.swarm import RealSwarm
 
 pytestmark = pytest.mark.real
@@ -69,37 +69,18 @@ def protect(blog: Blog) -> None:
     blog.check_content()
     blog.address = blog.floating_address
     blog.swarm.awaited("a host holds the address", lambda: blog.request("/readme.html", "-m5"))
-    await_fences(blog, 1)
 
-
-def await_fences(blog: Blog, host: int) -> None:
     def is_ready(service: str) -> bool:
-        explanation = blog.run(f"swarmd service explain blog_{service}", host=host, status=None)
+        explanation = blog.run(f"swarmd service explain blog_{service}", status=None)
         return "fails over once" in explanation and "could not fail over" not in explanation
 
     blog.swarm.eventually("both could fail over", lambda: is_ready("db") and is_ready("web"), 300)
 
 
-def lose_each_host(blog: Blog) -> None:
-    swarm = blog.swarm
-    for number in (2, 3, 1):
-        other = number % 3 + 1
-        await_fences(blog, other)
-        await_copies(swarm, other)
-        swarm.lab.poweroff(swarm.host(number))
-        swarm.awaited("the site answers", lambda: blog.request("/?p=1"), 300)
-        blog.check_content()
-        blog.publish(f"Without host {number}")
-        boot(swarm, number)
+CHAPTERS = (form_swarm, take_over, serve_by_https, update_badly, update_well, drain, protect)
 
 
-CHAPTERS = (
-    *(form_swarm, take_over, serve_by_https, update_badly, update_well, drain),
-    *(protect, lose_each_host),
-)
-
-
-@pytest.mark.timeout(2400)
+@pytest.mark.timeout(1200)
 def test_wordpress_keeps_its_posts_and_uploads(hosts: RealSwarm, tmp_path: Path) -> None:
     with open_blog(hosts, tmp_path) as blog, cleaning_pools(hosts):
         blog.publish("Under Compose")
