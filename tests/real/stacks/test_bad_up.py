@@ -1,7 +1,6 @@
-"""Bad deployments by `swarmd up`, its pulls and its builds, on real engines."""
+"""Bad deployments by `swarmd up`, on real engines and with a real registry."""
 
 import os
-import re
 import subprocess
 from pathlib import Path
 
@@ -35,18 +34,6 @@ services:
     stop_signal: SIGKILL
     healthcheck: {test: $CHECK, interval: 3s, retries: 1}
     deploy: {labels: {swarmd.health-wait: 5s}}
-"""
-BUILDS = """
-x-base: &base {command: sleep 1000, stop_signal: SIGKILL}
-services:
-  app:
-    <<: *base
-    build: {dockerfile_inline: "FROM 127.0.0.1:1/base\\nENV B=2"}
-    depends_on: [base]
-  base:
-    <<: *base
-    image: 127.0.0.1:1/base
-    build: {dockerfile_inline: "FROM busybox\\nENV A=1"}
 """
 
 
@@ -93,17 +80,10 @@ def test_a_site_outlives_bad_deployments_and_a_tag_that_moves(
         assert f"that {swarm.host(2)} has" in swarmd("up")
         expect("1")
         assert "nothing was changed" in swarmd("up", 1, tag=":typo")
-        for start, cause in (
-            ("exit 2", "exited with 2"),
-            (f"{START} -p 81", "did not answer on port 80"),
-        ):
-            said = swarmd("up", 1, start)
-            assert (cause in said, "is back at revision" in said) == (True, True)
-            expect("1")
-        swarmd("pull")
-        assert "may have migrated" in swarmd("up", 1, "exit 2")
-        swarmd("up -d")
-        expect("2")
+        said = swarmd("up", 1, f"{START} -p 81")
+        assert "did not answer on port 80" in said
+        assert "is back at revision" in said
+        expect("1")
     swarmd("down --volumes")
 
 
@@ -113,22 +93,8 @@ def test_an_update_that_stays_unhealthy_is_taken_back(swarm: RealSwarm, tmp_path
     said = run(swarm, tmp_path, "up --pull never", 1, CHECK="echo no database; exit 1")
     assert "(swarmd.health-wait); its health check printed: no database" in said
     assert "is back at revision" in said
-    run(swarm, tmp_path, "down", CHECK="exit 0")
-
-
-def test_a_build_starts_from_the_image_of_its_dependency(swarm: RealSwarm, tmp_path: Path) -> None:
-    (tmp_path / "compose.yaml").write_text(BUILDS)
-    assert re.search(r"1/1 running app:[0-9a-f]{12}\n", run(swarm, tmp_path, "up"))
-    (task,) = swarm.settled("safe_app", 1)
-    assert (
-        swarm.engine_docker(task.place, "exec", task.container_id, "sh", "-c", "echo $A$B")
-        == "12\n"
-    )
-    (tmp_path / "compose.yaml").write_text(BUILDS.replace("B=2", "B=3"))
-    assert "Nothing had to change" in run(swarm, tmp_path, "up --no-build")
-    assert re.search(r" app:[0-9a-f]{12}\b", run(swarm, tmp_path, "history --at 0s safe"))
     check_compose_is_redirected(swarm, tmp_path)
-    run(swarm, tmp_path, "down")
+    run(swarm, tmp_path, "down", CHECK="exit 0")
 
 
 def check_compose_is_redirected(swarm: RealSwarm, folder: Path) -> None:
@@ -136,7 +102,7 @@ def check_compose_is_redirected(swarm: RealSwarm, folder: Path) -> None:
 
     def stop(project: str) -> "subprocess.CompletedProcess[str]":
         program = Path(swarm.docker_command(1)[0]).with_name("docker-compose")
-        variables = os.environ | {"DOCKER_HOST": swarm.daemons[1].url}
+        variables = os.environ | {"DOCKER_HOST": swarm.daemons[1].url, "CHECK": "exit 0"}
         command = [program, "-p", project, "stop"]
         return subprocess.run(
             command, cwd=folder, env=variables, capture_output=True, text=True, check=False

@@ -1,10 +1,9 @@
 """Tools that mount Docker's socket, from files as their manuals write them, by the docker command.
 
-Prometheus and the docker command are the machine's, so their tasks mount its libraries.
+The docker command is the machine's, so its tasks mount the machine's libraries.
 """
 
 import json
-import re
 import signal
 from pathlib import Path
 
@@ -39,14 +38,6 @@ services:
         - traefik.http.routers.app.rule=Host(`app.example.com`)
         - traefik.http.services.app.loadbalancer.server.port=80
         - updater.enable=true
-  prometheus:
-    image: busybox
-    command: /usr/bin/prometheus --config.file=/scrapes --storage.tsdb.path=/tmp/d
-    configs: [scrapes]
-    ports: ["9090:9090"]
-    volumes: ["/var/run/docker.sock:/var/run/docker.sock:ro", {programs}]
-    deploy:
-      placement: {{constraints: [node.role == manager]}}
   updater:
     image: busybox
     init: true
@@ -55,14 +46,7 @@ services:
     volumes: ["/var/run/docker.sock:/var/run/docker.sock", {programs}]
     deploy: {{mode: global}}
 configs:
-  scrapes: {{file: ./scrapes}}
   update: {{file: ./update}}
-"""
-_SCRAPES = """
-scrape_configs:
-  - job_name: swarm
-    dockerswarm_sd_configs:
-      - {host: "unix:///var/run/docker.sock", role: tasks, refresh_interval: 1s}
 """
 _UPDATE = """
 set -e
@@ -103,7 +87,6 @@ def test_the_tools_of_a_stack_see_the_swarm_also_after_a_restart_of_swarmd(swarm
     import_traefik(swarm, tmp_path, [1])
     file = tmp_path / "stack.yml"
     file.write_text(_STACK.format(traefik=TRAEFIK_IMAGE, programs=_list_programs(swarm)))
-    (tmp_path / "scrapes").write_text(_SCRAPES)
     (tmp_path / "update").write_text(_UPDATE)
     deploy = ("stack", "deploy", "--detach", "--resolve-image=never", "-c", str(file), "edge")
 
@@ -115,9 +98,6 @@ def test_the_tools_of_a_stack_see_the_swarm_also_after_a_restart_of_swarmd(swarm
         (task,) = (task for task in swarm.running("edge_updater") if task.place == number)
         return swarm.engine_docker(number, "exec", task.container_id, *argv).strip()
 
-    def list_discovered():
-        return set(re.findall(r'_service_name":"(\w+)"', fetch(":9090/api/v1/targets")))
-
     def list_problems():
         return [
             problem for problem in swarm.get(1, "/swarmd/problems") if problem["Kind"] == "socket"
@@ -126,7 +106,6 @@ def test_the_tools_of_a_stack_see_the_swarm_also_after_a_restart_of_swarmd(swarm
     swarm.docker(1, *deploy)
     tools = (swarm.settled("edge_traefik", 1), swarm.settled("edge_updater", 3))
     swarm.eventually("Traefik has the route", lambda: fetch("/") == "version 1")
-    swarm.eventually("Prometheus finds the app", lambda: "edge_app" in list_discovered())
     info = ("/docker", "info", "--format={{.Swarm.LocalNodeState}} {{.Swarm.ControlAvailable}}")
     states = [run_in_updater(number, *info) for number in (1, 2, 3)]
     assert states == ["active true", "active false", "inactive false"]

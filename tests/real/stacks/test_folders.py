@@ -4,7 +4,6 @@ import json
 import os
 import subprocess
 import sys
-import time
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
@@ -107,26 +106,24 @@ def test_ten_thousand_files_travel_beside_raft_and_an_edit_travels_alone(project
     for number in range(10_000):
         path = project.folder / f"site/{number // 100}/{number}"
         path.parent.mkdir(parents=True, exist_ok=True)
-        path.write_bytes(os.urandom(20_000))
+        path.write_bytes(os.urandom(4_000))
     project.declare(volumes=["./site:/site:ro", "/site/0"])
 
-    def measure(words: str) -> None:
-        began = time.perf_counter()
-        assert words in project.up("-d", "--node", project.swarm.host(2))
-        print(f"That took {time.perf_counter() - began:.1f} s.")  # noqa: T201 - for the manual
+    def send() -> str:
+        return project.up("-d", "--node", project.swarm.host(2))
 
     (project.folder / "site/0").rename(project.folder / "site/100")
     write(project.folder, {"site/0/covered": "by another mount"})
-    measure("and 9,997 more")
+    assert "and 9,997 more" in send()
     script = "find . -type f | LC_ALL=C sort | grep -v covered | xargs cat | md5sum"
     local = subprocess.check_output(["sh", "-c", script], cwd=project.folder / "site", text=True)
     assert project.execute(f"cd /site; {script}") == local.split()
     for kind in ("config", "secret"):
         assert "dirs_" not in project.run(kind, "ls")
     project.up("--wait")  # until the leader has stopped watching the new task
-    measure("Nothing had to change")
+    assert "Nothing had to change" in send()
     write(project.folder, {"site/1/100": "edited"})
-    measure("sent (6B): ./site/1/100\n")
+    assert "sent (6B): ./site/1/100\n" in send()
     assert project.execute("touch /site/x 2>/dev/null || cat /site/1/100") == ["edited"]
 
 

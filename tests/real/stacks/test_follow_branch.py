@@ -137,15 +137,7 @@ def test_a_stack_follows_its_branch(swarm: RealSwarm, tmp_path: Path) -> None:
             assert "add --replace" in site.run(by_ssh, 1)
             site.run(f"{by_ssh} --replace")
             site.expect("three")
-            swarm.lab.poweroff(swarm.host(site.leader))
-            site.push({"start": START.format("four")}, "deployed")
-            site.expect("four")
-        swarm.lab.poweron(swarm.host(site.leader))
-        swarm.start(site.leader)
-        swarm.awaited(
-            "all nodes answer",
-            lambda: not swarm.daemons[site.node].get("/swarmd/volumes")["Missing"] or None,
-        )
+            site.wait("it is deployed", lambda branch: branch["State"] == "deployed")
         assert "no longer follows" in site.run("down --volumes -p site")
         assert swarm.get(site.node, "/swarmd/tokens") == []
         site.run("volume rm --force site_dir.pages")

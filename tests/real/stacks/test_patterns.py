@@ -3,6 +3,7 @@
 Prometheus is here too: like Traefik, it asks the socket for tasks.
 """
 
+import json
 import re
 import signal
 import subprocess
@@ -55,19 +56,23 @@ def test_the_patterns_run_side_by_side(swarm: RealSwarm) -> None:
 
 @pytest.fixture
 def traefik(swarm: RealSwarm, tmp_path: Path) -> Iterator[None]:
-    import_traefik(swarm, tmp_path, swarm.numbers)
+    """The image is large, so only host 2 gets it.  That is a worker."""
+    import_traefik(swarm, tmp_path, [2])
     yield
     swarm.empty()
-    for number in swarm.numbers:
-        swarm.engine_docker(number, "rmi", "--force", TRAEFIK_IMAGE)
+    swarm.engine_docker(2, "rmi", "--force", TRAEFIK_IMAGE)
 
 
 @pytest.mark.usefixtures("traefik")
 def test_traefik_routes_by_labels_and_loses_no_request_in_an_update(
-    swarm: RealSwarm, monkeypatch: pytest.MonkeyPatch
+    swarm: RealSwarm, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    file = str(EXAMPLES / "traefik" / "stack.yml")
-    deploy = ("stack", "deploy", "--detach=false", "--resolve-image=never", "-c", file, "edge")
+    example = str(EXAMPLES / "traefik" / "stack.yml")
+    override = tmp_path / "override.yml"
+    placement = {"constraints": [f"node.hostname=={swarm.host(2)}"]}
+    override.write_text(json.dumps({"services": {"traefik": {"deploy": {"placement": placement}}}}))
+    files = ("-c", example, "-c", str(override))
+    deploy = ("stack", "deploy", "--detach=false", "--resolve-image=never", *files, "edge")
 
     def ask(name: str = "app.example.com") -> str:
         argv = ["curl", "-s", "-m", "10", "-H", f"Host: {name}", f"http://{swarm.ip(2)}/"]
@@ -89,11 +94,8 @@ def test_traefik_routes_by_labels_and_loses_no_request_in_an_update(
     assert answers == {"version 1", "version 2"}
     assert ask() == "version 2"
 
-    # Only a worker's Traefik is left.  It keeps its routes without swarmd, and then learns new ones.
-    on_worker = f"--constraint-add=node.hostname=={swarm.host(2)}"
-    swarm.docker(1, "service", "update", "--detach", on_worker, "edge_traefik")
+    # Traefik keeps its routes without swarmd, and then learns new ones.
     (proxy,) = swarm.settled("edge_traefik", 1)
-    swarm.eventually("Traefik has the route", lambda: ask() == "version 2")
     swarm.daemons[2].end()
     assert ask() == "version 2"
     swarm.start(2)

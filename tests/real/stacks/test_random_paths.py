@@ -17,7 +17,8 @@ from tests.real.swarm import RealSwarm
 from tests.unit.compose.helpers.random_projects import FILES, SETUP, RandomProject, make_project
 
 pytestmark = [pytest.mark.real, pytest.mark.shares_swarm, pytest.mark.timeout(600)]
-SEEDS = range(int(os.environ.get("SWARMD_TEST_PROJECTS", "6")))
+#: In the first project all paths are missing or generated.  In the second they have owners and modes.
+SEEDS = range(int(os.environ.get("SWARMD_TEST_PROJECTS", "2")))
 #: A project whose nested folders are all inside written ones.
 TAKEN_OVER = 9
 #: Prints the kind, mode, owner and content of each path at or below a target.

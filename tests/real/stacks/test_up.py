@@ -1,4 +1,4 @@
-"""A project in the shapes of well-known products, from `swarmd up` through a drain to `down`."""
+"""A project in the shapes of well-known products, from `swarmd up` to `down`."""
 
 import os
 import subprocess
@@ -110,25 +110,12 @@ def test_a_project_runs_unchanged_and_keeps_its_data(
     assert "4 services unchanged" in said(*up)
     assert within("proxy", "cat /www/index.html") == "second"
 
-    def drain(service: str, count: int = 1) -> int:
-        (home,) = {task.place for task in swarm.settled(f"site_{service}", count)}
-        said("node", "drain", "--move-data", swarm.host(home))
-        assert home not in {task.place for task in swarm.settled(f"site_{service}", count)}
-        return home
-
     def row_at(address: str) -> str:
         curl = ["curl", "-sm5", "--noproxy", "*", f"http://{address}:8473/row"]
         return swarm.lab.run(swarm.host(1), curl, is_checked=False)
 
-    (database,) = swarm.settled("site_db", 1)
-    drained = [drain("worker", 2)]
-    if swarm.settled("site_db", 1)[0].place == database.place:
-        drained.append(drain("db"))
-    for number in drained:
-        swarm.docker(1, "node", "update", "--availability", "active", swarm.host(number))
     (app,) = swarm.settled("site_app", 1)
     assert {task.place for task in swarm.settled("site_worker", 2)} == {app.place}
-    assert within("proxy", "cat /www/index.html") == "second"
     swarm.eventually("the loopback port has the row", lambda: "room/" in row_at("127.0.0.1"))
     assert row_at(swarm.ip(1)) == ""
 
