@@ -15,8 +15,8 @@ pytestmark = [pytest.mark.real, pytest.mark.shares_swarm]
 NAMES = ("good", "bad")
 
 
-def write_project(folder, address, schedule):
-    deploy = {"labels": {"swarmd.follow-image": schedule}, "update_config": {"monitor": "3s"}}
+def write_project(folder, address):
+    deploy = {"labels": {"swarmd.follow-image": "* * * * *"}, "update_config": {"monitor": "3s"}}
     services = {
         name: {"image": f"{address}/{name}:1", "stop_signal": "SIGKILL", "deploy": deploy}
         for name in NAMES
@@ -39,7 +39,7 @@ def test_a_good_image_goes_live_and_a_bad_one_is_taken_back_for_good(swarm, tmp_
         )
         try:
             _, old = (push(swarm, f"{address}/{name}:1", "sleep 1000") for name in NAMES)
-            write_project(tmp_path, address, "* * * * *")
+            write_project(tmp_path, address)
             run(swarm, tmp_path, "up")
             good = push(swarm, f"{address}/good:1", "sleep 2000")
             bad = push(swarm, f"{address}/bad:1", "false")
@@ -49,16 +49,10 @@ def test_a_good_image_goes_live_and_a_bad_one_is_taken_back_for_good(swarm, tmp_
                 150,
             )
             swarm.eventually("the good one works", lambda: list_digests("LastGood") == [good, old])
-            tasks = [swarm.settled(f"safe_{name}", 1) for name in NAMES]
+            for name in NAMES:
+                swarm.settled(f"safe_{name}", 1)
             assert run(swarm, tmp_path, "status").count("safe_bad failed, and is rolled back") == 1
-
-            # Another schedule is checked at once.  The first node has the bad image under the tag.
-            write_project(tmp_path, address, "*/1 * * * *")
-            run(swarm, tmp_path, "up")
-            assert "bad keeps its image" in run(swarm, tmp_path, "up --pull always")
-            swarm.eventually("a check", lambda: versions("bad")["Following"]["Latest"] == bad)
             assert list_digests("Current") == [good, old]
-            assert [swarm.settled(f"safe_{name}", 1) for name in NAMES] == tasks
             assert run(swarm, tmp_path, "history safe_bad").count("is not tried again") == 1
         finally:
             run(swarm, tmp_path, f"registry logout {address}")

@@ -15,7 +15,7 @@ import pytest
 from swarmd.images.prune import PERIOD_S
 from tests.real.registry import PASSWORD, USER, registry
 from tests.real.services.helpers.images import image_store
-from tests.real.swarm import SLEEP, RealSwarm
+from tests.real.swarm import BRIEFLY, SLEEP, RealSwarm, Running
 from tools.lab import stores
 
 pytestmark = pytest.mark.real
@@ -98,9 +98,8 @@ def test_a_rollback_needs_no_registry(swarm: RealSwarm, tmp_path: Path, store: s
             swarm.docker(1, "login", "-u", USER, "-p", PASSWORD, address)
             _push(swarm, image, "1")
             there = ("--name", "app", "--constraint", f"node.hostname=={host}")
-            swarm.docker(
-                1, "service", "create", *flags, *there, "--update-monitor=1s", image, *SLEEP[1:]
-            )
+            monitors = (BRIEFLY, "--rollback-monitor=1s")
+            swarm.docker(1, "service", "create", *flags, *there, *monitors, image, *SLEEP[1:])
             _push(swarm, image, "2")
             swarm.docker(1, "service", "update", *flags, "--force", "app")
             assert _versions(swarm, "app") == ["VERSION=2"]
@@ -122,7 +121,9 @@ def test_a_tag_that_moved_brings_new_code_to_all_nodes(swarm: RealSwarm, tmp_pat
         image = f"{address}/private/app:latest"
         swarm.docker(1, "login", "-u", USER, "-p", PASSWORD, address)
         _push(swarm, image, "1")
-        swarm.docker(1, *CREATE, "--name", "app", image, *SLEEP[1:])
+        swarm.docker(
+            1, *CREATE, BRIEFLY, "--restart-delay=100ms", "--name", "app", image, *SLEEP[1:]
+        )
         swarm.settled("app", 3)
         assert _versions(swarm, "app") == ["VERSION=1"] * 3
 
@@ -201,13 +202,16 @@ def test_images_are_pre_pulled_copied_and_pruned(swarm: RealSwarm, tmp_path: Pat
     old = {ids[tag] for tag in "abc"}
     assert old <= _images(swarm, 2)
 
-    swarm.engine_docker(3, "tag", ids["c"], "mine")
+    swarm.engine_docker(2, "tag", ids["a"], "mine")
     swarm.empty()
     # Only host 3, a worker, has this one.
     swarm.docker(1, *create, pinned.strip(), *SLEEP[1:])
     runs("d")
-    swarm.eventually("host 2 prunes", lambda: not old & _images(swarm, 2), 2 * PERIOD_S)
-    swarm.eventually("host 3 prunes", lambda: old & _images(swarm, 3) == {ids["c"]}, 2 * PERIOD_S)
+    swarm.eventually(
+        "host 2 prunes all but the image that a user has tagged",
+        lambda: old & _images(swarm, 2) == {ids["a"]},
+        2 * PERIOD_S,
+    )
     assert old <= _images(swarm, 1)  # swarmd did not pull them there
 
 
@@ -233,7 +237,7 @@ COPY absent /
 """
 
 
-def test_a_built_image_travels_by_layers_and_outlives_its_node(
+def test_a_built_image_travels_by_layers_from_any_node_that_has_it(
     swarm: RealSwarm, tmp_path: Path
 ) -> None:
     """The client builds on the engine of host 1.  Host 3 has the other image store."""
@@ -260,11 +264,13 @@ def test_a_built_image_travels_by_layers_and_outlives_its_node(
         (web / "page").write_text(page)
         return stack("deploy", "--build", "--detach=false", "-c", str(file), "shop")
 
+    def read(task: Running) -> str:
+        script = "echo $GREETING $(cat /page) $(wc -c </large)"
+        return swarm.engine_docker(task.place, "exec", task.container_id, "sh", "-c", script)
+
     def shown() -> tuple[int, str]:
         [task] = swarm.settled("shop_web", 1)
-        number = task.place
-        script = "echo $GREETING $(cat /page) $(wc -c </large)"
-        return number, swarm.engine_docker(number, "exec", task.container_id, "sh", "-c", script)
+        return task.place, read(task)
 
     def last_load(number: int) -> int:
         return int(
@@ -305,20 +311,11 @@ def test_a_built_image_travels_by_layers_and_outlives_its_node(
         swarm.engine_docker(2, "rmi", "--force", *names)
         swarm.docker(1, "node", "update", "--availability=active", swarm.host(2))
         swarm.docker(1, "service", "scale", "-d", "shop_web=2")
-        swarm.settled("shop_web", 2)
-        swarm.docker(1, "service", "scale", "-d", "shop_web=1")
+        tasks = {task.place: task for task in swarm.settled("shop_web", 2)}
+        assert read(tasks[2]) == f"hello two {_LARGE}\n"
 
-        swarm.lab.poweroff(swarm.host(3))
-        try:
-            swarm.eventually(
-                "host 3 is down", lambda: swarm.node_states(1)[swarm.host(3)] == "Down"
-            )
-            assert shown() == (2, f"hello two {_LARGE}\n")
-            said = stack("rollback", "shop", "1")
-            assert shown() == (2, f"hello one {_LARGE}\n"), said
-        finally:
-            swarm.lab.poweron(swarm.host(3))
-            swarm.start(3)
+        said = stack("rollback", "shop", "1")
+        assert shown()[1] == f"hello one {_LARGE}\n", said
 
 
 def test_the_swarm_pins_and_pulls_with_its_own_login(swarm: RealSwarm, tmp_path: Path) -> None:

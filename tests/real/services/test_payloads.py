@@ -13,7 +13,7 @@ from tests.real.swarm import BRIEFLY, SLEEP, DockerError, RealSwarm
 from tools.lab import stores
 from tools.lab.lab import EngineOptions, Lab
 
-pytestmark = pytest.mark.real
+pytestmark = [pytest.mark.real, pytest.mark.shares_swarm]
 
 #: Put together here, so that no file of the tests has it in one piece.
 PASSWORD = "-".join(("tell", "nobody", "of", "this"))
@@ -142,7 +142,8 @@ def test_files_are_beside_what_else_a_container_has(swarm: RealSwarm, tmp_path: 
         *("--mount", "type=volume,target=/run/secrets"),
         *("--mount", "type=tmpfs,target=/run/secrets/own"),
     )
-    swarm.docker(1, "service", "create", "--name", "beside", *files, "busybox", "start", "hello")
+    flags = (BRIEFLY, "--stop-signal=KILL", "--name=beside")
+    swarm.docker(1, "service", "create", *flags, *files, "busybox", "start", "hello")
     (task,) = swarm.settled("beside", 1)
     paths = (f"/run/secrets/{name}" for name in ("login", "own/login", "own/said"))
     read = swarm.engine_docker(task.place, "exec", task.container_id, "cat", *paths)

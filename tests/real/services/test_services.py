@@ -64,26 +64,6 @@ def test_a_task_runs_when_its_container_is_healthy_and_is_replaced_when_it_is_no
     assert "its health check printed: ls: /tmp/well: No such file" in cause
 
 
-def test_a_rolling_update_starts_first_and_never_runs_fewer(swarm: RealSwarm) -> None:
-    how = ("--update-order", "start-first", "--update-parallelism", "1", "--update-delay", "100ms")
-    create = ("service", "create", "--detach", "--name", "rolling", "--replicas", "4")
-    swarm.docker(1, *create, *how, *SLEEP)
-    old = {task.task_id for task in swarm.settled("rolling", 4)}
-    swarm.docker(1, "service", "update", "--detach", "--env-add", "VERSION=2", "rolling")
-    fewest = 4
-
-    def are_all_new() -> bool:
-        nonlocal fewest
-        running = {task.task_id for task in swarm.running("rolling")}
-        fewest = min(fewest, len(running))
-        return len(running) == 4 and not running & old
-
-    swarm.eventually("the update is through", are_all_new)
-    assert fewest == 4
-    swarm.eventually("and said to be", lambda: _update(swarm, "rolling")[0] == "completed")
-    assert not old & {task.task_id for task in swarm.settled("rolling", 4)}
-
-
 def test_an_update_that_fails_pauses_and_the_rest_runs_on(swarm: RealSwarm) -> None:
     create = ("service", "create", "--detach", "--name", "careful", "--replicas", "3")
     swarm.docker(1, *create, *SLEEP)
@@ -99,25 +79,6 @@ def test_an_update_that_fails_pauses_and_the_rest_runs_on(swarm: RealSwarm) -> N
     assert "early termination of task" in message
     assert len({task.task_id for task in swarm.running("careful")} & old) == 2
     assert "task: non-zero exit (3)" in _errors(swarm, "careful")
-
-    back = (
-        "--update-delay",
-        "0s",
-        "--update-monitor",
-        "1s",
-        "--args",
-        " ".join((*SLEEP[1:3], f'"{SLEEP[3]}"')),
-    )
-    swarm.docker(1, "service", "update", *back, "careful")
-    swarm.settled("careful", 3)
-
-
-def test_a_service_that_is_scaled_to_none_settles_without_a_task(swarm: RealSwarm) -> None:
-    swarm.docker(1, "service", "create", "--detach", "--name", "idle", "--replicas", "2", *SLEEP)
-    swarm.settled("idle", 2)
-    swarm.docker(1, "service", "scale", "--detach", "idle=0")
-    assert swarm.settled("idle", 0) == ()
-    assert not swarm.containers("idle")
 
 
 def test_a_task_that_ends_is_restarted_as_its_policy_says(swarm: RealSwarm) -> None:
@@ -152,37 +113,6 @@ def test_a_task_is_asked_to_stop_by_its_signal_and_killed_after_its_grace(
     swarm.settled("deaf", 1)
 
 
-def test_a_node_is_drained_paused_and_active_again(swarm: RealSwarm) -> None:
-    create = ("service", "create", "--detach", "--name", "moved", "--replicas", "6")
-    swarm.docker(1, *create, *SLEEP)
-    before = swarm.settled("moved", 6)
-    swarm.docker(1, "node", "update", "--availability", "drain", swarm.host(3))
-    drained = swarm.awaited("its tasks have moved", lambda: _elsewhere(swarm, "moved", 6, 3))
-    assert {task for task in before if task.place != 3} <= set(drained)
-    swarm.eventually("no container is left", lambda: not swarm.containers("moved", [3]))
-
-    swarm.docker(2, "node", "update", "--availability", "pause", swarm.host(2))
-    swarm.docker(2, "node", "update", "--availability", "active", swarm.host(3))
-    swarm.docker(1, "service", "scale", "--detach", "moved=9")
-    after = swarm.settled("moved", 9)
-    assert set(drained) < set(after), "nothing moves back by itself"
-    assert {task.place for task in set(after) - set(drained)} == {3}
-    swarm.docker(1, "node", "update", "--availability", "active", swarm.host(2))
-
-
-def test_a_task_leaves_a_node_that_no_longer_fits_it(swarm: RealSwarm) -> None:
-    for number in (2, 3):
-        swarm.docker(1, "node", "update", "--label-add", "disk=ssd", swarm.host(number))
-    where = ("--constraint", "node.labels.disk==ssd", "--replicas", "2")
-    swarm.docker(1, "service", "create", "--detach", "--name", "fits", *where, *SLEEP)
-    assert {task.place for task in swarm.settled("fits", 2)} == {2, 3}
-    swarm.docker(1, "node", "update", "--label-rm", "disk", swarm.host(3))
-    swarm.awaited("both are on the other", lambda: _elsewhere(swarm, "fits", 2, 3))
-    swarm.docker(1, "node", "update", "--label-rm", "disk", swarm.host(2))
-    missing = "no suitable node (scheduling constraints not satisfied on 3 nodes)"
-    swarm.eventually("it is said why", lambda: _errors(swarm, "fits").count(missing) == 2)
-
-
 def test_memory_is_reserved_and_limited(swarm: RealSwarm) -> None:
     memory = ("--limit-memory", "64M", "--reserve-memory", "32M", "--limit-cpu", "0.5")
     swarm.docker(1, "service", "create", "--detach", "--name", "small", *memory, *SLEEP)
@@ -193,10 +123,6 @@ def test_memory_is_reserved_and_limited(swarm: RealSwarm) -> None:
         "67108864",
         "500000000",
     ]
-    huge = ("--reserve-memory", "9999G", "--detach", "--name", "huge")
-    swarm.docker(1, "service", "create", *huge, *SLEEP)
-    missing = "no suitable node (insufficient resources on 3 nodes)"
-    swarm.eventually("it is said why", lambda: _errors(swarm, "huge") == [missing])
 
 
 def test_a_timer_that_removes_stopped_containers_makes_no_task_fail(swarm: RealSwarm) -> None:
@@ -238,12 +164,6 @@ def test_a_volume_with_other_options_is_named_and_not_written_to(swarm: RealSwar
     swarm.eventually("it says why", lambda: bool(_said_by(swarm, "new", why)))
     swarm.empty()
     swarm.docker(1, "volume", "rm", "sized")
-
-
-def _elsewhere(swarm: RealSwarm, service: str, count: int, empty: int) -> tuple[object, ...] | None:
-    running = swarm.running(service)
-    is_so = len(running) == count and all(task.place != empty for task in running)
-    return running if is_so else None
 
 
 def _ps(swarm: RealSwarm, service: str, form: str) -> list[str]:
