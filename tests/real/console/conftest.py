@@ -1,6 +1,7 @@
 """A browser, and a console in front of a simulated swarm."""
 
 import contextlib
+import logging
 import threading
 from collections.abc import Iterator
 from pathlib import Path
@@ -8,9 +9,12 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import Browser, Page
 
-from tests.browser import checked_page, chromium, console, sees
+from swarmd.console.main import bind, serving
+from tests.browser import checked_page, chromium, sees
 from tests.real.swarm import LONGEST_S
 from tests.unit.console.simulated import Simulated
+
+_CONSOLE_LOGGERS = ("swarmd.console", "aiohttp.server.public")
 
 
 @pytest.fixture(scope="module")
@@ -37,10 +41,26 @@ def swarm(tmp_path: Path) -> Iterator[Simulated]:
 
 
 @pytest.fixture
-def page(browser: Browser, swarm: Simulated) -> Iterator[Page]:
+def link(swarm: Simulated, caplog: pytest.LogCaptureFixture) -> Iterator[str]:
+    """Logs in to a console that must log no error.
+
+    It runs in the swarm's thread, which saves each test the start of the command.
+    """
+    stack = contextlib.AsyncExitStack()
+    with bind("127.0.0.1", 0) as listener:
+        access = swarm.run(stack.enter_async_context(serving(swarm.host, listener, owner="root")))
+        yield f"http://127.0.0.1:{listener.getsockname()[1]}/#login={access.new_link()}"
+        swarm.run(stack.aclose())
+    records = (record for phase in ("setup", "call") for record in caplog.get_records(phase))
+    own = (record for record in records if record.name.startswith(_CONSOLE_LOGGERS))
+    assert [record for record in own if record.levelno >= logging.ERROR] == []
+
+
+@pytest.fixture
+def page(browser: Browser, link: str) -> Iterator[Page]:
     """The overview, with a clock that the test can advance."""
-    with console(swarm.host) as served, checked_page(browser, LONGEST_S) as opened:
+    with checked_page(browser, LONGEST_S) as opened:
         opened.clock.install()
-        opened.goto(served.url)
+        opened.goto(link)
         sees(opened, "1 node")
         yield opened

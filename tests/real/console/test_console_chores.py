@@ -1,6 +1,6 @@
 """A week's chores on a project, in Chromium.  The days build on each other, so they are one test.
 
-Each page has to fit a phone too.  The test's folder gets pictures of both widths.
+Each page has to fit a phone too.  At the end, what the `docker` command has deployed is protected.
 """
 
 import re
@@ -15,7 +15,7 @@ from tests.browser import checked_page, confirm, console, follow, press, sees
 from tests.real.pools import cleaning_pools, run_on
 from tests.real.registry import ADDRESS, PASSWORD, USER, registry
 from tests.real.s3 import KEYS, serve_bucket
-from tests.real.swarm import LONGEST_S, RealSwarm
+from tests.real.swarm import LONGEST_S, SLEEP, RealSwarm
 
 pytestmark = [pytest.mark.real, pytest.mark.timeout(1800)]
 
@@ -48,6 +48,17 @@ echo "serving ${TITLE:?the title is empty}"
 echo "$TITLE $(cat /run/secrets/key) $BUILD" > /var/www/index.html
 exec httpd -f -p 80 -h /var/www
 """
+#: By its program, swarmd takes `db` for a database, whose files are in an anonymous volume.
+STACK = """services:
+  db:
+    image: busybox
+    command: /usr/local/bin/redis-server
+    volumes: [/data]
+    configs: [{source: server, target: /usr/local/bin/redis-server, mode: 0555}]
+configs:
+  server: {file: server.sh}
+"""
+SERVER = "#!/bin/sh\ntrap 'exit 0' TERM\nsleep 1000000 &\nwait\n"
 OVERFLOWS = (
     "[...document.querySelectorAll('html, dialog')].some(e => e.scrollWidth > e.clientWidth)"
 )
@@ -67,7 +78,6 @@ class Week:
         """The chores go on at a phone's width."""
         for size in (DESK, PHONE):
             self.page.set_viewport_size(size)
-            self.page.screenshot(path=self.folder / f"{name}-{size['width']}.png")
             assert not self.page.evaluate(OVERFLOWS), (name, size)
 
     def agree(self, planned: str, verb: str) -> None:
@@ -169,23 +179,7 @@ def edit_the_file(week: Week) -> None:
     week.agree("environment.TITLE", "Deploy")
     week.await_page("after Tuesday opensesame")
     week.await_state("healthy")
-
-
-def scale(week: Week) -> None:
-    page = week.page
     expect(page.get_by_role("row").filter(has_text="5: deploy").locator(".good")).to_be_visible()
-    follow(page, "blog_web")
-    press(page, "Scale")
-    page.get_by_label("Replicas").fill("2")
-    press(page, "Show plan")
-    week.agree("also changes the project's compose.yaml", "Scale")
-    sees(page, "2/2 running")
-    follow(page, "blog")
-    follow(page, "Files")
-    expect(page.get_by_label("compose.yaml")).to_have_value(re.compile("replicas: 2"))
-    follow(page, "Status")
-    scaled = page.get_by_role("row").filter(has_text="scaled in the console")
-    expect(scaled.locator(".good")).to_be_visible()
 
 
 def stop_and_start(week: Week) -> None:
@@ -272,6 +266,48 @@ def remove(week: Week) -> None:
     assert "blog_data" in week.type("swarmd volume ls")
 
 
+def run_in(hosts: RealSwarm, service: str, *argv: str) -> str:
+    (task,) = hosts.settled(service, 1)
+    return hosts.engine_docker(task.place, "exec", task.container_id, *argv)
+
+
+def protect_an_anonymous_volume(hosts: RealSwarm, folder: Path) -> None:
+    (folder / "stack.yml").write_text(STACK)
+    (folder / "server.sh").write_text(SERVER)
+    deploy = ("stack", "deploy", "--resolve-image=never", "-c", str(folder / "stack.yml"), "shop")
+    hosts.docker(1, *deploy)
+    run_in(hosts, "shop_db", "touch", "/data/row")
+    assert "another host starts db" in run_on(hosts, 1, "swarmd protect --yes shop")
+    running = hosts.settled("shop_db", 1)
+    hosts.docker(1, *deploy)
+    assert "another host starts db" in run_on(hosts, 1, "swarmd protect shop")
+    assert hosts.settled("shop_db", 1) == running
+    assert "row" in run_in(hosts, "shop_db", "ls", "/data")
+
+
+def protect_a_single_service(hosts: RealSwarm, browser: Browser) -> None:
+    create = ("service", "create", "--no-resolve-image", "--name=files", "--mount=src=up,dst=/data")
+    hosts.docker(1, *create, *SLEEP)
+    run_in(hosts, "files", "touch", "/data/row")
+    with console(hosts.daemons[1].url) as served, checked_page(browser, 2 * LONGEST_S) as page:
+        page.goto(served.url)
+        follow(page, "Services")
+        follow(page, "files")
+        press(page, "Protect")
+        press(page, "Show plan")
+        expect(page.get_by_role("dialog")).to_contain_text("Make files a stack of its own")
+        press(page, "Protect")
+        main = page.get_by_role("main")
+        expect(main).to_contain_text("another host starts files", timeout=300_000)
+        main.get_by_role("link", name="files", exact=True).click()
+        follow(page, "Data")
+        press(page, "Try the copies")
+        expect(page.get_by_role("dialog")).to_contain_text("on a clone of each copy")
+        press(page, "Try the copies")
+        expect(main).to_contain_text("The backup of files works", timeout=300_000)
+    assert "row" in run_in(hosts, "files", "ls", "/data")
+
+
 def test_a_week_needs_no_shell(hosts: RealSwarm, browser: Browser, tmp_path: Path) -> None:
     hosts.reset()
     hosts.form(managers=3)
@@ -284,23 +320,25 @@ def test_a_week_needs_no_shell(hosts: RealSwarm, browser: Browser, tmp_path: Pat
         cleaning_pools(hosts),
         registry(hosts, tmp_path),
         serve_bucket(hosts, tmp_path, KEYS) as location,
-        console(hosts.daemons[2].url) as served,
-        checked_page(browser, 2 * LONGEST_S) as page,
     ):
-        week = Week(hosts, page, tmp_path, location)
-        page.goto(served.url)
-        week.push("first")
-        week.type(f"echo {PASSWORD} | swarmd registry login -u {USER} --password-stdin {ADDRESS}")
-        week.type("swarmd up")
-        for chore in (
-            look_around,
-            change_a_variable,
-            make_a_mistake,
-            edit_the_file,
-            scale,
-            stop_and_start,
-            protect_and_restore,
-            pull_and_undo,
-            remove,
-        ):
-            chore(week)
+        with console(hosts.daemons[2].url) as served, checked_page(browser, 2 * LONGEST_S) as page:
+            week = Week(hosts, page, tmp_path, location)
+            page.goto(served.url)
+            week.push("first")
+            week.type(
+                f"echo {PASSWORD} | swarmd registry login -u {USER} --password-stdin {ADDRESS}"
+            )
+            week.type("swarmd up")
+            for chore in (
+                look_around,
+                change_a_variable,
+                make_a_mistake,
+                edit_the_file,
+                stop_and_start,
+                protect_and_restore,
+                pull_and_undo,
+                remove,
+            ):
+                chore(week)
+        protect_an_anonymous_volume(hosts, tmp_path)
+        protect_a_single_service(hosts, browser)

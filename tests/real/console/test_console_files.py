@@ -1,4 +1,4 @@
-"""A project's files in Chromium: drafts, revisions and pasting.  The test's folder gets pictures."""
+"""A project's files in Chromium: drafts, revisions and pasting."""
 
 import re
 from pathlib import Path
@@ -50,9 +50,7 @@ def answer(page: Page, button: str, *, agrees: bool) -> str:
     return question
 
 
-def test_no_draft_is_dropped_unasked_or_stored(
-    swarm: Simulated, page: Page, tmp_path: Path
-) -> None:
+def test_no_draft_is_dropped_unasked_or_stored(swarm: Simulated, page: Page) -> None:
     deploy_project(swarm.host)
     open_files(page)
     editor = page.get_by_role("textbox", name="compose.yaml", exact=True)
@@ -65,7 +63,6 @@ def test_no_draft_is_dropped_unasked_or_stored(
     page.get_by_label("Spec", exact=True).fill("my draft of a spec")
     page.keyboard.press("Escape")
     sees(page, "Your draft of the spec of shop_web")
-    page.screenshot(path=tmp_path / "notices.png")
     press(page, "Update")
     expect(page.get_by_label("Spec", exact=True)).to_have_value("my draft of a spec")
     assert "the spec of shop_web" in answer(page, "Discard", agrees=False)
@@ -79,7 +76,6 @@ def test_no_draft_is_dropped_unasked_or_stored(
     follow(page, "the files of shop")
     expect(editor).to_have_value(DRAFT)
     sees(page, "Other files were deployed since you began.")
-    page.screenshot(path=tmp_path / "conflict.png")
     press(page, "Go on with my draft")
     press(page, "Show plan")
     confirm(page, "No service changes.", "Deploy")
@@ -119,7 +115,7 @@ def test_a_draft_outlasts_a_session_only_for_its_author(
             expect(page.get_by_label("compose.yaml")).to_have_value(text)
 
 
-def test_a_failed_edit_is_taken_up_again(swarm: Simulated, page: Page, tmp_path: Path) -> None:
+def test_a_failed_edit_is_taken_up_again(swarm: Simulated, page: Page) -> None:
     failed = COMPOSE.replace("busybox:1", "busybox:typo")
     deploy_project(swarm.host)
     edit_project(swarm.host, texts={"compose.yaml": failed})
@@ -135,14 +131,12 @@ def test_a_failed_edit_is_taken_up_again(swarm: Simulated, page: Page, tmp_path:
     expect(dialog.get_by_label("compose.yaml")).to_have_value(COMPOSE)
     expect(dialog).to_contain_text("the same as what is deployed")
     press(page, "Close")
-    page.screenshot(path=tmp_path / "revisions.png")
     expect(page.get_by_role("button", name="Roll back to 2")).to_be_visible()
     expect(page.get_by_role("button", name="Roll back to 3")).to_have_count(0)
     follow(page, "Open the files of shop")
     page.get_by_label("compose.yaml").fill(DRAFT)
     press(page, "Take it up again")
     expect(dialog).to_contain_text("differs from what is deployed in: compose.yaml")
-    page.screenshot(path=tmp_path / "failed.png")
     answer(page, "Edit these files", agrees=True)
     expect(dialog).to_have_count(0)
     expect(page.get_by_label("compose.yaml")).to_have_value(failed)
@@ -153,7 +147,7 @@ def test_a_failed_edit_is_taken_up_again(swarm: Simulated, page: Page, tmp_path:
     sees(page, "5: deploy")
 
 
-def test_scale_changes_the_file(swarm: Simulated, page: Page, tmp_path: Path) -> None:
+def test_scale_changes_the_file(swarm: Simulated, page: Page) -> None:
     deploy_project(swarm.host)
     swarm.run(succeed(swarm))
     follow(page, "Services")
@@ -163,13 +157,11 @@ def test_scale_changes_the_file(swarm: Simulated, page: Page, tmp_path: Path) ->
     expect(page.get_by_label("Spec", exact=True)).to_have_value(re.compile("busybox"))
     press(page, "Show plan")
     expect(page.get_by_role("dialog")).to_contain_text("image comes from a variable")
-    page.screenshot(path=tmp_path / "update.png")
     press(page, "Cancel")
     press(page, "Scale")
     page.get_by_label("Replicas").fill("3")
     press(page, "Show plan")
     expect(page.get_by_role("dialog")).to_contain_text("also changes the project's compose.yaml")
-    page.screenshot(path=tmp_path / "scale.png")
     confirm(page, "worker.3 starts", "Scale")
     open_files(page)
     expect(page.get_by_label("compose.yaml")).to_have_value(
@@ -177,9 +169,7 @@ def test_scale_changes_the_file(swarm: Simulated, page: Page, tmp_path: Path) ->
     )
 
 
-def test_a_pasted_file_has_the_line_that_an_error_names(
-    swarm: Simulated, page: Page, tmp_path: Path
-) -> None:
+def test_a_pasted_file_has_the_line_that_an_error_names(swarm: Simulated, page: Page) -> None:
     text = "# a comment\n" * 40 + "services:\n  web:\n    imagee: busybox:${TAG}\n"
     press(page, "Deploy")
     editor = page.get_by_label("Or paste a Compose file")
@@ -195,7 +185,6 @@ def test_a_pasted_file_has_the_line_that_an_error_names(
     numbers = page.locator(".editor pre").first
     expect(numbers).to_have_attribute("data-numbers", "\n".join(map(str, range(1, 45))))
     expect(numbers).to_have_css("translate", f"0px -{scrolled}px")
-    page.screenshot(path=tmp_path / "paste.png")
     editor.fill(text.replace("imagee", "image"))
     press(page, "Show plan")
     confirm(page, "busybox:7", "Deploy")

@@ -19,9 +19,7 @@ pytestmark = pytest.mark.real
 PROTECTION = {"Service": "shop_web", "Stack": "shop", "Level": "unsaved", "Reason": "it is old"}
 
 
-def test_a_backup_of_earlier_volumes_leads_to_its_restore(
-    swarm: Simulated, page: Page, tmp_path: Path
-) -> None:
+def test_a_backup_of_earlier_volumes_leads_to_its_restore(swarm: Simulated, page: Page) -> None:
     earlier = [{"Slot": "db.1", "Time": "2020-03-04T12:00:00Z"}]
     listed = [PROTECTION | {"Schedule": "", "EarlierBackups": earlier}]
     page.route("**/protections", lambda route: route.fulfill(json=listed))
@@ -33,7 +31,6 @@ def test_a_backup_of_earlier_volumes_leads_to_its_restore(
     sees(page, "Backups no longer run.")
     expect(page.get_by_role("main").locator("button.primary")).to_have_text(["Restore"])
     sees(page, "not scheduled")
-    page.screenshot(path=tmp_path / "earlier.png")
     press(page, "Restore")
     expect(page.get_by_role("dialog")).to_contain_text("Restore db.1")
 
@@ -48,9 +45,7 @@ def test_backups_that_are_off_are_not_called_ageing(
     follow(page, mark)
 
 
-def test_an_unmet_constraint_leads_to_the_files(
-    swarm: Simulated, page: Page, tmp_path: Path
-) -> None:
+def test_an_unmet_constraint_leads_to_the_files(swarm: Simulated, page: Page) -> None:
     text = COMPOSE + "    deploy: {placement: {constraints: [node.labels.rack == old]}}\n"
     deploy_project(swarm.host)
     edit_project(swarm.host, texts={"compose.yaml": text})
@@ -62,7 +57,6 @@ def test_an_unmet_constraint_leads_to_the_files(
     why = page.get_by_role("region", name="Why")
     expect(why).to_contain_text("correct or drop the constraint")
     expect(why).to_contain_text("If the constraint is right")
-    page.screenshot(path=tmp_path / "constraint.png")
     why.get_by_role("link", name="Open the files of shop").click()
     expect(page.get_by_label("compose.yaml")).to_have_value(text)
 
@@ -89,12 +83,11 @@ def plan_first_protection(page: Page) -> list[dict]:
 
 
 def test_protect_offers_backups_alone_and_asks_for_nothing_while_it_works(
-    swarm: Simulated, page: Page, tmp_path: Path
+    swarm: Simulated, page: Page
 ) -> None:
     deploy_project(swarm.host)
     (request,) = plan_first_protection(page)
     assert msgspec.convert(request, Chore).is_without_pools
-    page.screenshot(path=tmp_path / "protect.png")
     press(page, "Download the file")
     page.get_by_label("I have the file in a safe place").check()
     held: list[Route] = []
