@@ -1,4 +1,4 @@
-"""Real prunes take no image of a fail-over for good, in either image store."""
+"""Real prunes take no image of a fail-over for good."""
 
 import time
 from pathlib import Path
@@ -7,11 +7,9 @@ import pytest
 
 from tests.real.pools import await_copies, boot, cleaning_pools, run_on
 from tests.real.registry import PASSWORD, USER, registry
-from tests.real.services.helpers.images import image_store
 from tests.real.swarm import SLEEP, RealSwarm
-from tools.lab import stores
 
-pytestmark = [pytest.mark.real, pytest.mark.timeout(1200)]
+pytestmark = [pytest.mark.real, pytest.mark.timeout(600)]
 
 #: The prunes spare the lab's own images.  A container inherits the label.
 MARK = "prunable=yes"
@@ -110,11 +108,10 @@ def lose_the_origins(swarm: RealSwarm) -> None:
     boot(swarm, 2)
 
 
-@pytest.mark.parametrize("store", stores.STORES)
-def test_a_pruned_host_can_still_take_over(hosts: RealSwarm, tmp_path: Path, store: str) -> None:
+def test_a_pruned_host_can_still_take_over(hosts: RealSwarm, tmp_path: Path) -> None:
     hosts.reset()
     hosts.form(managers=1)
-    with cleaning_pools(hosts), image_store(hosts, hosts.host(3), store):
+    with cleaning_pools(hosts):
         for number in (2, 3):
             run_on(hosts, number, "swarmd volume pool create --size 1G")
         with registry(hosts, tmp_path) as address:

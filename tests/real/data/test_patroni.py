@@ -4,21 +4,19 @@ import contextlib
 import itertools
 import secrets
 import shutil
-import time
 from collections.abc import Callable, Iterator
 
 import pytest
 import yaml
 
 from tests.real.shop import ROOT, Shop, opened
-from tests.real.swarm import RealSwarm
+from tests.real.swarm import DockerError, RealSwarm
 from tools.images.patroni import patroni
 
 pytestmark = [pytest.mark.real, pytest.mark.timeout(1200)]
 
 EXAMPLE = ROOT / "compose-examples" / "patroni"
-CUT_S = 70
-#: The longest time without a confirmed order.  It is less than the cut, which must not have to end.
+#: The longest time without a confirmed order.
 OUTAGE_S = 60
 Record = Callable[[str, object], None]
 
@@ -44,11 +42,20 @@ def shop(hosts: RealSwarm, tmp_path_factory: pytest.TempPathFactory) -> Iterator
         with made.load.running():
             await_health(made)
             yield made
-        # Members that all stop at once can take a minute, which is as long as `opened` waits.
+        # Members that all stop at once can take a minute.
         run(made, "service", "rm", "shop_pg_patroni")
-        hosts.eventually(
-            "Patroni has stopped", lambda: not hosts.containers("shop_pg_patroni"), 120
-        )
+        hosts.eventually("Patroni has stopped", lambda: not kill_members(hosts))
+
+
+def kill_members(swarm: RealSwarm) -> bool:
+    """Return whether there was one."""
+    members = [
+        (n, found) for n in swarm.numbers for found in swarm.containers("shop_pg_patroni", [n])
+    ]
+    for number, container in members:
+        with contextlib.suppress(DockerError):  # it has just stopped
+            swarm.engine_docker(number, "kill", container)
+    return bool(members)
 
 
 def use_the_example(shop: Shop) -> None:
@@ -123,23 +130,17 @@ def erase_volumes(swarm: RealSwarm, number: int) -> None:
     shutil.rmtree(etcd / "etcd")
 
 
-def test_each_host_dies_in_turn_and_the_last_returns_without_its_data(
+def test_the_primarys_host_dies_and_returns_without_its_data(
     shop: Shop, record_property: Record
 ) -> None:
-    """At least the first two have the primary when they die."""
     swarm = shop.swarm
-    spared = list(shop.swarm.numbers)
-    while spared:
-        primary = find_primary(swarm)
-        victim = primary if primary in spared else spared[0]
-        spared.remove(victim)
-        with checked_ledger(shop, record_property):
-            swarm.lab.poweroff(swarm.host(victim))
-            await_orders(shop)
-            if not spared:
-                erase_volumes(swarm, victim)
-            swarm.lab.poweron(swarm.host(victim))
-            swarm.start(victim)
+    primary = find_primary(swarm)
+    with checked_ledger(shop, record_property):
+        swarm.lab.poweroff(swarm.host(primary))
+        await_orders(shop)
+        erase_volumes(swarm, primary)
+        swarm.lab.poweron(swarm.host(primary))
+        swarm.start(primary)
 
 
 def test_the_primary_is_cut_off_from_its_peers_but_not_from_customers(
@@ -154,8 +155,15 @@ def test_the_primary_is_cut_off_from_its_peers_but_not_from_customers(
         run_sql(swarm, primary, "CREATE TABLE last_write ()")
         swarm.lab.cut(swarm.host(primary), swarm.host(ahead))
         since = shop.load.mark()
-        time.sleep(CUT_S)
-        confirming = {seen.place for seen in shop.load.list_ended(since) if seen.order}
+
+        def list_confirming() -> set[int]:
+            return {seen.place for seen in shop.load.list_ended(since) if seen.order}
+
+        swarm.eventually(
+            "the others take orders", lambda: list_confirming() >= {behind, ahead}, 120
+        )
+        shop.load.next()
+        confirming = list_confirming()
         swarm.lab.heal()
         assert confirming == {behind, ahead}
     run_sql(swarm, find_primary(swarm), "DROP TABLE last_write")

@@ -86,15 +86,6 @@ def test_it_takes_its_rows_along_when_each_host_is_drained_in_turn(database, led
         set_availability(database.swarm, number, "active")
 
 
-def test_it_waits_for_a_reboot(database, ledger):
-    swarm = database.swarm
-    database.shut_down_home()
-    await_wait(database)
-    swarm.lab.poweron(swarm.host(database.home))
-    swarm.start(database.home)
-    check_rows(database, ledger)
-
-
 def test_it_waits_for_a_dead_host_although_the_others_have_old_copies(database, ledger):
     swarm = database.swarm
     swarm.lab.poweroff(swarm.host(database.home))

@@ -1,30 +1,38 @@
-"""The shop's database moves, is backed up to S3, and comes back after all hosts are destroyed.
+"""The shop's database is dumped to S3, and comes back after all hosts are destroyed.
 
 The tests are the steps of one story, in this order.
 """
 
+import http.client
 import json
 import os
 import shutil
+import socket
+import ssl
 import subprocess
 import sys
 from collections.abc import Iterator
 from concurrent.futures import wait
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 from pathlib import Path
 
 import pytest
 
-from tests.real.data.helpers.shop_data import DUMP, LOAD
 from tests.real.s3 import Store, s3
 from tests.real.shop import ROOT, Shop, opened
-from tests.real.shop_load import ask, outside
+from tests.real.shop_load import SITE, ask, outside
 from tests.real.shop_processes import find_processes, freeze
 from tests.real.swarm import RealSwarm
 from tests.unit.agent.helpers.folder_store import write
 from tools.lab.waits import stretch
 
 pytestmark = [pytest.mark.real, pytest.mark.timeout(900)]
+
+#: As in docs/reference/backups.md.
+DUMP = "pg_dump -U shop --clean --if-exists shop"
+LOAD = (
+    "sh -c 'until pg_isready -qh 127.0.0.1; do sleep 1; done; psql -U shop -v ON_ERROR_STOP=1 shop'"
+)
 
 
 @pytest.fixture(scope="module")
@@ -111,21 +119,25 @@ def test_an_order_waits_for_a_database_that_stalls(shop: Shop) -> None:
     assert (answer["id"], "late") in shop.orders()
 
 
-def test_the_database_moves_under_writes_and_loses_no_order(shop: Shop) -> None:
-    old = place(shop)
-    new = old % 3 + 1
-    with shop.load.running():
-        shop.load.next()
-        moved = said(shop, "volume", "move", "shop_db.1", shop.swarm.host(new))
-        since = shop.load.mark()
+def test_visitors_of_the_stopped_shop_are_asked_to_come_back(shop: Shop) -> None:
+    trust = ssl.create_default_context(cadata=shop.load.street.authority())
+
+    def visit() -> tuple[int, str, str, bool]:
+        with closing(http.client.HTTPConnection(SITE)) as connection:
+            plain = socket.create_connection((shop.swarm.ip(1), 443), 20)
+            connection.sock = trust.wrap_socket(plain, server_hostname=SITE)
+            connection.request("GET", "/")
+            page = connection.getresponse()
+            is_decent = b"<h1>Back soon</h1>" in page.read()
+            return page.status, page.headers["Content-Type"], page.headers["Retry-After"], is_decent
+
+    said(shop, "-p", "shop", "stop", "web")
+    with outside(shop.swarm) as thread:
         shop.swarm.eventually(
-            "it takes orders", lambda: any(one.order for one in shop.load.seen(since))
+            "the proxy has its own page",
+            lambda: thread.submit(visit).result() == (503, "text/html", "15", True),
         )
-    assert f"shop_db.1 is on {shop.swarm.host(new)} now." in moved
-    assert place(shop) == new
-    assert shop.lost() == []
-    listed = said(shop, "volume", "ls", "--no-size", "--format", "{{.Name}} {{.Node}} {{.State}}")
-    assert f"shop_data-1 {shop.swarm.host(old)} old copy\n" in listed
+    said(shop, "-p", "shop", "start", "web")
 
 
 def test_a_scheduled_dump_is_saved_tried_and_followed_by_the_state(

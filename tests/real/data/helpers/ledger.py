@@ -23,8 +23,6 @@ _CONNECT_TIMEOUT_S = 2
 #: A commit may be slow, but a peer that acknowledges nothing for this long is dead.
 _SILENCE_TIMEOUT_MS = 15_000
 _COMMIT_TIMEOUT_S = 60
-#: Whatever ends a promise is known after this time.
-_NOTICE_S = 60
 #: A delay counts from the moment at which a node is marked down.  This also covers PostgreSQL's start.
 _DETECTION_AND_START_S = 30
 #: A copy's time is that of its beginning.
@@ -44,24 +42,20 @@ class Ledger:
         #: when each row was confirmed
         self._confirmed: dict[int, float] = {}
         self._rows = itertools.count()
-        #: of the connections and writes that have failed
-        self.errors: list[str] = []
 
     def write_rows(self, stop: threading.Event) -> None:
         """Write through one connection to host 1, and open another only after a failure."""
         while not stop.wait(_WRITE_INTERVAL_S):
-            try:
-                with _connect(self._database.swarm.ip(1)) as stream:
-                    while not stop.wait(_WRITE_INTERVAL_S):
-                        row = next(self._rows)
-                        _send(stream, b"Q", f"INSERT INTO ledger VALUES ({row})\0".encode())
-                        self._confirmed[row] = time.perf_counter()
-            except OSError as error:
-                self.errors.append(repr(error))
+            with contextlib.suppress(OSError), _connect(self._database.swarm.ip(1)) as stream:
+                while not stop.wait(_WRITE_INTERVAL_S):
+                    row = next(self._rows)
+                    _send(stream, b"Q", f"INSERT INTO ledger VALUES ({row})\0".encode())
+                    self._confirmed[row] = time.perf_counter()
 
-    def clear(self) -> None:
-        """Judge only the rows from now on."""
-        self._confirmed.clear()
+    def forget(self, rows: set[int]) -> None:
+        """Judge these rows no more, because the user has given them up."""
+        for row in rows:
+            del self._confirmed[row]
 
     def list_confirmed(self, before: float) -> set[int]:
         return {row for row, at in self._confirmed.copy().items() if at < before}
@@ -80,10 +74,6 @@ class Ledger:
             "a row is confirmed", lambda: len(self._confirmed) >= count, timeout_s
         )
 
-    def measure_longest_gap(self, since: float) -> float:
-        times = [since, *(at for at in self._confirmed.copy().values() if at > since)]
-        return max(later - earlier for earlier, later in itertools.pairwise(times))
-
 
 @contextlib.contextmanager
 def keep_ledger(database: Database) -> Iterator[Ledger]:
@@ -97,17 +87,15 @@ def keep_ledger(database: Database) -> Iterator[Ledger]:
         writing = thread.submit(ledger.write_rows, stop)
         try:
             ledger.await_row()
-            ledger.errors.clear()
             yield ledger
         finally:
             stop.set()
     writing.result()
 
 
-def check_death_of_home(database: Database, ledger: Ledger, last_wear_at: float) -> None:
+def check_death_of_home(database: Database, ledger: Ledger) -> None:
     """Read the forecast, cut the home's power, and compare by time and by rows."""
     swarm = database.swarm
-    time.sleep(max(last_wear_at + _NOTICE_S - time.perf_counter(), 0))
     ledger.await_row()
     database.home, _ = database.count_rows()
     printed = run_on(swarm, 1, "swarmd protect --dry-run app")

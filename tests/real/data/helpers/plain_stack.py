@@ -11,11 +11,11 @@ from tests.real.s3 import Keys
 from tests.real.swarm import RealSwarm
 from tools.images import bases, oci
 
-_IMAGE = "postgres:17-alpine"
+IMAGE = "postgres:17-alpine"
 _STACK = f"""
 services:
   db:
-    image: {_IMAGE}
+    image: {IMAGE}
     environment:
       POSTGRES_PASSWORD: secret
     volumes:
@@ -49,7 +49,7 @@ class Database:
 
     def load_image(self) -> None:
         image = self.folder / "image.tar"
-        image.write_bytes(oci.archive(bases.postgres(), _IMAGE))
+        image.write_bytes(oci.archive(bases.postgres(), IMAGE))
         for number in self.swarm.numbers:
             self.swarm.engine_docker(number, "load", "--input", str(image))
 
