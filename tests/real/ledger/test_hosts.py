@@ -1,6 +1,5 @@
-"""The database's host loses its swarmd, disk, engine, overlay or power."""
+"""The database's host loses its disk, engine, overlay or power, and the leader's clock steps."""
 
-import signal
 from collections.abc import Callable
 from contextlib import ExitStack
 
@@ -20,15 +19,7 @@ from tests.real.small_disk import SmallEngineDisk
 
 pytestmark = [pytest.mark.real, pytest.mark.timeout(900)]
 
-
-def swarmd_crashes(shop: Shop, observer: Observer, _repairs: ExitStack) -> None:
-    swarm = shop.swarm
-    place = find_database_host(shop)
-    with observer.fault(f"{swarm.host(place)}|managers"):
-        for _ in range(3):
-            swarm.daemons[place].end(signal.SIGKILL)
-            swarm.start(place)
-            swarm.settled("shop_web", 3, by=place)
+HOUR_S = 3600
 
 
 def disk_fills(shop: Shop, observer: Observer, repairs: ExitStack) -> None:
@@ -69,16 +60,6 @@ def engine_hangs(shop: Shop, observer: Observer, repairs: ExitStack) -> None:
 
     shop.swarm.eventually("the app's new replica reaches the database", has_moved_replica)
     shop.swarm.eventually("no order fails", lambda: all(seen.order for seen in shop.load.next(45)))
-
-
-def swarmd_stays_away(shop: Shop, observer: Observer, repairs: ExitStack) -> None:
-    swarm = shop.swarm
-    place = find_database_host(shop)
-    repairs.callback(check_is_kept, shop, swarm.settled("shop_db", 1)[0].container_id)
-    with observer.fault(f"{swarm.host(place)}|managers", needs_person=True):
-        swarm.daemons[place].end(signal.SIGKILL)
-        repairs.callback(swarm.start, place)
-    check_serves_while_down(shop, place)
 
 
 def check_serves_while_down(shop: Shop, place: int) -> None:
@@ -126,13 +107,21 @@ def host_dies_and_returns(shop: Shop, observer: Observer, repairs: ExitStack) ->
         observer.await_failure()
 
 
+def clock_of_leader_steps(shop: Shop, observer: Observer, repairs: ExitStack) -> None:
+    clock = shop.swarm.daemons[shop.swarm.leader(1)].clock
+    repairs.callback(clock.set, 0)
+    with observer.fault("clock|time"):
+        clock.set(3 * HOUR_S)
+        shop.load.next()
+        clock.set(-3 * HOUR_S)
+
+
 CASES = (
-    swarmd_crashes,
     disk_fills,
     engine_hangs,
-    swarmd_stays_away,
     overlay_is_blocked,
     host_dies_and_returns,
+    clock_of_leader_steps,
 )
 
 

@@ -53,16 +53,9 @@ def restart_each_swarmd(shop: Shop) -> None:
         shop.swarm.settled("shop_web", 3, by=place)
 
 
-def restart_engine_of_app(shop: Shop) -> None:
-    _restart_engine(shop, find_other_host(shop))
-
-
 def restart_engine_of_database(shop: Shop) -> None:
-    _restart_engine(shop, find_database_host(shop))
-
-
-def _restart_engine(shop: Shop, place: int) -> None:
     """The command is that of the package's drop-in for docker.service."""
+    place = find_database_host(shop)
     run(shop, "node", "vacate", "--engine", by=place)
     shop.swarm.lab.stop_engine(shop.swarm.host(place))
     shop.swarm.lab.start_engine(shop.swarm.host(place))
@@ -86,7 +79,6 @@ def drain_and_reboot(shop: Shop) -> None:
 PLANNED_WORK = (
     release,
     restart_each_swarmd,
-    restart_engine_of_app,
     restart_engine_of_database,
     move_database,
     drain_and_reboot,

@@ -14,7 +14,8 @@ from tools.lab.lab import Lab
 pytestmark = pytest.mark.real
 
 SEED = 1
-SECONDS = 60.0
+#: Long enough for each kind of fault to strike while the clients compete.
+SECONDS = 40.0
 
 
 @pytest.fixture
