@@ -33,7 +33,7 @@ TESTED: Mapping[str, str] = {
     "Lost managers are replaced": "test_succession.py::test_a_worker_on_standby_takes_the_place_of_a_lost_manager",
     "Restart an engine or a host": "test_package.py::test_systemd_has_the_tasks_stopped_in_order_before_the_engine_and_before_the_host",
     "Update the host's packages": "test_debian12.py::test_no_request_fails_in_updates_and_no_task_is_hurried_in_a_shutdown",
-    "Upgrade": "test_upgrade.py::test_hosts_are_upgraded_one_after_another_and_no_container_notices",
+    "Upgrade": "test_upgrade.py::test_no_request_is_lost_in_an_upgrade_with_a_step_back",
     "A clock is wrong": "test_timekeeper.py::test_a_reset_corrects_all_that_was_stored_while_the_time_was_ahead",
     "A host gets another address": "test_addresses.py::test_nodes_that_get_another_address_are_found_there_in_every_role",
     "A node's files are damaged": "test_state_files.py::test_a_damaged_node_joins_again_with_its_data",

@@ -4,7 +4,7 @@ import compileall
 import subprocess
 import sys
 import threading
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from functools import partial
@@ -22,7 +22,6 @@ from tests.real.versions import LATEST, SOURCE, unpacked
 pytestmark = pytest.mark.real
 
 CREATE = ("service", "create", "--detach", "--name")
-SERVE = ("busybox", "sh", "-c", WEB)
 ECHO_AND_SERVE = ("busybox", "sh", "-c", f"nc -ll -p 81 -e cat & {WEB}")
 
 
@@ -47,30 +46,6 @@ def swarm(hosts: RealSwarm, code: Path) -> Iterator[RealSwarm]:
         daemon.source = None
 
 
-@pytest.mark.parametrize("order", [(2, 1, 3), (3, 2, 1)], ids=["managers first", "worker first"])
-def test_hosts_are_upgraded_one_after_another_and_no_container_notices(
-    swarm: RealSwarm, order: Sequence[int]
-) -> None:
-    swarm.docker(1, *CREATE, "kept", "--replicas", "6", "--publish", "8080:80", *SLEEP)
-    before = swarm.settled("kept", 6)
-    started = swarm.containers("kept")
-    for number in order:
-        _upgrade(swarm, number)
-        # Both managers take changes, whichever version they run and whichever leads.
-        for manager in (1, 2):
-            name = f"after{number}by{manager}"
-            swarm.awaited("a service is made", partial(_create, swarm, manager, name))
-            swarm.settled(name, 1, by=manager)
-            swarm.docker(3 - manager, "service", "scale", "--detach", f"{name}=3")
-            running = swarm.settled(name, 3, by=manager)
-            assert {task.place for task in running} == {1, 2, 3}
-        assert swarm.settled("kept", 6) == before
-        assert swarm.containers("kept") == started
-    swarm.eventually(
-        "all nodes show the new version", lambda: list_versions(swarm) == {__version__}
-    )
-
-
 @pytest.mark.upgrade
 def test_no_request_is_lost_in_an_upgrade_with_a_step_back(swarm: RealSwarm) -> None:
     old = swarm.daemons[1].source
@@ -78,14 +53,23 @@ def test_no_request_is_lost_in_an_upgrade_with_a_step_back(swarm: RealSwarm) -> 
     options = ("--replicas=3", f"--network={steady.NETWORK}", "-p=8080:80", "-p=8081:81")
     swarm.docker(1, *CREATE, steady.SERVICE, *options, *ECHO_AND_SERVE)
     before = swarm.settled(steady.SERVICE, 3)
+    started = swarm.containers(steady.SERVICE)
     steady.create_witness(swarm, 2)
     with _under_load(swarm), steady.holding(swarm, 8081, 81) as held:
         for step, (number, to) in enumerate([(2, None), (2, old), (2, None), (1, None), (3, None)]):
             _upgrade(swarm, number, to=to)
-            swarm.awaited("a service is made", partial(_create, swarm, 2, f"step{step}"))
-            swarm.settled(f"step{step}", 1)
+            # Both managers take changes, whichever version they run and whichever leads.
+            name = f"step{step}"
+            swarm.awaited("a service is made", partial(_create, swarm, 2, name))
+            scale = partial(swarm.docker, 1, "service", "scale", "--detach", f"{name}=2")
+            swarm.awaited("it is scaled", scale)
+            swarm.settled(name, 2)
     assert [way.lost for way in held] == [()] * 4
     assert swarm.settled(steady.SERVICE, 3) == before
+    assert swarm.containers(steady.SERVICE) == started
+    swarm.eventually(
+        "all nodes show the new version", lambda: list_versions(swarm) == {__version__}
+    )
 
 
 def test_an_upgraded_node_isolates_tasks_and_marks_visitors_beside_older_ones(

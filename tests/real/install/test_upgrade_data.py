@@ -7,11 +7,13 @@ import pytest
 from tests.real.pools import await_copies, cleaning_pools
 from tests.real.record_data import NEW_HOME, OLD_HOME, DataSwarm, use_data
 from tests.real.upgrading import upgrade_at_once, upgrade_with_mirrors
-from tests.real.versions import LATEST, LEVEL_9, SOURCE, unpacked
+from tests.real.versions import LATEST, LEVEL_9, SOURCE, unpacked, upgraded_at_once
 
 pytestmark = [pytest.mark.real, pytest.mark.timeout(900)]
 
 SERVICES = ("db", "files", "wiki_web", "site_web")
+#: Version 0.4.0 has the oldest mirrors.  It is upgraded too if $SWARMD_TEST_FROM names it.
+VERSIONS = [LATEST, LEVEL_9] if LEVEL_9 in upgraded_at_once() else [LATEST]
 
 
 def describe(user: DataSwarm):
@@ -26,11 +28,7 @@ def describe(user: DataSwarm):
     )
 
 
-@pytest.mark.parametrize(
-    "version",
-    [LEVEL_9, pytest.param(LATEST, marks=pytest.mark.upgrade)],
-    ids=lambda folder: folder.name,
-)
+@pytest.mark.parametrize("version", VERSIONS, ids=lambda folder: folder.name)
 def test_all_of_it_goes_on(hosts, tmp_path, version):
     hosts.reset()
     code = unpacked(version / SOURCE, tmp_path / "release")

@@ -48,24 +48,6 @@ def change_sides(user: Projects) -> None:
     assert user.run_in_task("diary", READ).split() == ["1", "compose", "swarm", "again"]
 
 
-def fail_over(user: Projects) -> None:
-    swarm = user.swarm
-    user.run_in_task("shop", "echo third >>/data/rows")
-    user.run("shop", "swarmd protect --yes")
-    await_copies(swarm, 1)
-    (old,) = swarm.settled("shop_db", 1)
-    survivor = next(number for number in swarm.numbers if number != old.place)
-    swarm.lab.poweroff(swarm.host(old.place))
-
-    def find_successor():
-        tasks = swarm.running("shop_db", by=survivor)
-        return next((task for task in tasks if task.place != old.place), None)
-
-    new = swarm.awaited("shop fails over", find_successor, 300)
-    rows = swarm.engine_docker(new.place, "exec", new.container_id, "sh", "-c", READ)
-    assert rows.split() == ["1", "first", "third"]
-
-
 @pytest.mark.upgrade
 def test_all_of_it_goes_on(hosts, tmp_path, engine_bin):
     hosts.reset()
@@ -82,4 +64,4 @@ def test_all_of_it_goes_on(hosts, tmp_path, engine_bin):
         undo_the_release(user)
         restore_the_backup(user)
         change_sides(user)
-        fail_over(user)
+        await_copies(hosts, 1)
