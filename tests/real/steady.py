@@ -43,7 +43,9 @@ def create_service(swarm: RealSwarm, *options: str, has_ipv6: bool = False) -> N
     ipv6 = ("--ipv6",) if has_ipv6 else ()
     swarm.docker(1, "network", "create", "--driver", "overlay", *ipv6, NETWORK)
     trees = [f"--mount=type=bind,src={t},dst={t},ro" for t in dict.fromkeys((*_TREES, str(_HERE)))]
-    check = ("--health-cmd", "test -e /ready", "--health-interval", "300ms")
+    # Each check starts a process, so they are frequent only until the first has passed.
+    check = ("--health-cmd", "test -e /ready", "--health-interval", "1m")
+    check += ("--health-start-period", "1m", "--health-start-interval", "300ms")
     ports = (f"-p={PORT}:{_INSIDE}/tcp", f"-p={PORT}:{_INSIDE}/udp")
     argv = ("service", "create", "--name", SERVICE, "--network", NETWORK, *trees, *check, *ports)
     program = (str(_PYTHON), "-S", str(_HERE / "steady_server.py"), str(_INSIDE), *ipv6)

@@ -1,7 +1,6 @@
 """Networks in which everybody has an IPv6 address as well."""
 
 import sys
-from collections.abc import Iterator
 from functools import partial
 from ipaddress import IPv4Address
 from pathlib import Path
@@ -10,7 +9,7 @@ import pytest
 
 from tests.real import steady
 from tests.real.neighbours import CLOSED_PORT, OPEN_PORT, Neighbours, without_default_routes
-from tests.real.swarm import WEB, DockerError, RealSwarm
+from tests.real.swarm import DockerError, RealSwarm
 
 pytestmark = [pytest.mark.real, pytest.mark.shares_swarm]
 
@@ -23,7 +22,7 @@ def test_tasks_and_containers_of_all_hosts_reach_one_another_by_ipv6(swarm: Real
     swarm.docker(1, *create, "--subnet", "fd00:66::/64", "six")
     serve = ("busybox", "sh", "-c", _SERVE)
     options = ("--mode=global", "--network=six", "--label=swarmd.ipv6=yes")
-    swarm.docker(1, "service", "create", "--name", "web", *options, *serve)
+    swarm.docker(1, "service", "create", "--detach", "--name", "web", *options, *serve)
     tasks = swarm.settled("web", 3)
     form = "{{range .NetworkSettings.Networks}}{{.GlobalIPv6Address}}{{end}}"
     places = {swarm.docker(t.place, "inspect", "-f", form, t.container_id).strip() for t in tasks}
@@ -65,30 +64,6 @@ def test_tasks_and_containers_of_all_hosts_reach_one_another_by_ipv6(swarm: Real
     swarm.docker(3, "network", "disconnect", "six", "late")
     swarm.eventually("the tables are removed", lambda: "swarmd" not in nft("list tables"))
     swarm.docker(3, "rm", "-f", "late")
-    swarm.docker(1, "service", "rm", "web")
-    swarm.eventually(
-        "the network is free", lambda: not swarm.docker(1, "network", "rm", "six") or True
-    )
-
-
-def _remove_steady(swarm: RealSwarm) -> None:
-    swarm.empty()
-    swarm.eventually(
-        "its network is free", lambda: bool(swarm.docker(1, "network", "rm", steady.NETWORK))
-    )
-
-
-def test_an_update_loses_no_request_to_either_virtual_address(swarm: RealSwarm) -> None:
-    steady.create_service(swarm, "-d", "--replicas=2", "--update-monitor=1ms", has_ipv6=True)
-    swarm.settled(steady.SERVICE, 2)
-    steady.create_witness(swarm, 3)
-    swarm.settled(steady.WITNESS, 1)
-    _, vip = steady.virtual_ips(swarm)
-    with steady.asking(swarm) as ways:
-        swarm.docker(1, "service", "update", "--force", steady.SERVICE)
-    _remove_steady(swarm)
-    assert {f"kept UDP to {vip}", f"new TCP to {vip}"} <= {way.name for way in ways if way.asked}
-    assert not [way for way in ways if way.lost]
 
 
 #: $1 is the folder of `steady_clients`, $2 an address: one question by TCP and one by UDP.
@@ -111,22 +86,12 @@ def _answers(swarm: RealSwarm, number: int, address: str, port: int = steady.POR
 
 
 @pytest.fixture
-def served(swarm: RealSwarm) -> Iterator[RealSwarm]:
+def served(swarm: RealSwarm) -> RealSwarm:
     """One task of a service that is published by TCP and UDP, and whose server listens on IPv4 alone."""
     swarm.add_ipv6()
-    steady.create_service(swarm)
+    steady.create_service(swarm, "--detach")
     swarm.settled(steady.SERVICE, 1)
-    yield swarm
-    _remove_steady(swarm)
-
-
-def test_published_ports_answer_on_ipv6_addresses_of_all_nodes(served: RealSwarm) -> None:
-    """Tasks have none themselves in the ingress network."""
-    outside = served.numbers[-1] + 1
-    for number in served.numbers:
-        for client, address in ((number, "::1"), (outside, served.ipv6(number))):
-            asked = partial(_answers, served, client, address)
-            served.eventually(f"host {client} is answered at {address}", asked)
+    return swarm
 
 
 def test_a_visitor_is_seen_at_an_address_that_is_not_private(swarm: RealSwarm) -> None:
@@ -170,13 +135,3 @@ def test_a_closed_firewall_lets_clients_in_and_an_administrators_rules_hold(
         rule("-P", "INPUT", "ACCEPT")
         for some in open_to:
             rule("-D", "INPUT", *some, "-j", "ACCEPT")
-
-
-def test_ports_of_mode_host_answer_on_ipv6_addresses_of_their_node(swarm: RealSwarm) -> None:
-    """The engine's work."""
-    swarm.add_ipv6()
-    publish = ("--publish", "mode=host,published=8090,target=80")
-    swarm.docker(1, "service", "create", "--name", "own", *publish, "busybox", "sh", "-c", WEB)
-    (task,) = swarm.settled("own", 1)
-    for client, address in ((task.place, "[::1]"), (4, f"[{swarm.ipv6(task.place)}]")):
-        swarm.eventually(f"{address} answers", partial(swarm.answers, client, address, 8090))

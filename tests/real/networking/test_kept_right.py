@@ -3,11 +3,11 @@
 import re
 import sys
 import time
-from collections.abc import Iterator
 from typing import NamedTuple
 
 import pytest
 
+from swarmd.ingress.ipv6_relay.rules import SHOW_WAY
 from tests.real import full_conntrack
 from tests.real.swarm import WEB, RealSwarm
 
@@ -31,24 +31,48 @@ nft --stateless list table ip swarmd | sort
 nft list table bridge swarmd | sort
 nsenter -t {pid} -n -- nft list table ip swarmd | sort
 """
+#: What is broken in each round.  The repair of one part does not rewrite another of the same round.
 #: The tables come first: the rest can silence a node, whose return repairs a table without a report.
 DAMAGE = {
-    "container-without-table": "nsenter -t {pid} -n nft delete table ip swarmd",
-    "container-with-another-way": "nsenter -t {pid} -n nft flush chain ip swarmd asking",
-    "published-port-out-of-the-map": "nft delete element ip swarmd ports '{{ tcp . 8080 }}'",
-    "chain-flushed": "nft flush chain ip swarmd arriving",
-    "rule-added": "nft insert rule ip swarmd hide counter",
-    "neighbour-deleted": "ip neigh del {address} dev {port}",
-    "neighbour-changed": "ip neigh replace {address} lladdr 02:42:00:00:00:99 dev {port} nud permanent",
-    "forwarding-deleted": "bridge fdb del {mac} dev {port} dst {node} self",
-    "forwarding-changed": "bridge fdb replace {mac} dev {port} dst 192.0.2.99 self permanent",
-    "tunnel-down": "ip link set {port} down",
-    "tunnel-out-of-its-bridge": "ip link set {port} nomaster",
-    "bridge-without-address": "ip addr flush dev {bridge}",
-    "route-changed": "ip route replace $(ip route show table 5201 proto 93 | head -n 1 | cut -d' ' -f1) dev lo table 5201 proto 93",
-    "overlay-routes-flushed": "ip route flush table 5201",
-    "routing-rule-deleted": "ip rule del pref 521",
+    "table-and-map": (
+        "nsenter -t {pid} -n nft delete table ip swarmd",
+        "nft delete element ip swarmd ports '{{ tcp . 8080 }}'",
+    ),
+    "chains-flushed": (
+        "nsenter -t {pid} -n nft flush chain ip swarmd asking",
+        "nft flush chain ip swarmd arriving",
+    ),
+    "rule-added": ("nft insert rule ip swarmd hide counter",),
+    "entries-deleted": (
+        "ip neigh del {address} dev {port}",
+        "bridge fdb del {mac} dev {port} dst {node} self",
+        "ip rule del pref 521",
+    ),
+    "entries-changed": (
+        "ip neigh replace {address} lladdr 02:42:00:00:00:99 dev {port} nud permanent",
+        "bridge fdb replace {mac} dev {port} dst 192.0.2.99 self permanent",
+        "ip route replace $(ip route show table 5201 proto 93 | head -n 1 | cut -d' ' -f1) dev lo table 5201 proto 93",
+    ),
+    "tunnel-down-and-no-address": ("ip link set {port} down", "ip addr flush dev {bridge}"),
+    "tunnel-unplugged-and-no-routes": ("ip link set {port} nomaster", "ip route flush table 5201"),
 }
+#: As on Ubuntu 24.04 with a newer kernel, but for every listing.  It lasts until the host is reset.
+_SPOIL_LISTINGS = """
+mkdir /run/whole
+for name in ip bridge ss; do
+    program=$(readlink -f $(command -v $name))
+    cp $program /run/whole/$name
+    cat > /run/whole/$name.sh <<END
+#!/bin/sh
+case " \\$* " in *" -batch "* | *" add "* | *" del "*) exec /run/whole/$name "\\$@" ;; esac
+echo "$name \\$*" >> /run/whole/asked
+echo '[{"ifname":"swx4096",fan-map'
+kill -SEGV \\$\\$
+END
+    chmod +x /run/whole/$name.sh
+    mount --bind /run/whole/$name.sh $program
+done
+"""
 
 
 class Place(NamedTuple):
@@ -63,23 +87,31 @@ class Place(NamedTuple):
 
 
 @pytest.fixture(scope="module")
-def place(formed: RealSwarm) -> Iterator[Place]:
+def formed(hosts: RealSwarm) -> RealSwarm:
+    """Two managers, and a worker whose `ip`, `bridge` and `ss` crash in listings."""
+    hosts.reset()
+    hosts.lab.run(hosts.host(3), ["sh", "-ec", _SPOIL_LISTINGS])
+    hosts.form(managers=2)
+    return hosts
+
+
+@pytest.fixture(scope="module")
+def place(formed: RealSwarm) -> Place:
     """A published service with a task on each host, in a network of its own."""
     formed.docker(1, "network", "create", "-d", "overlay", NET)
     options = ("--mode", "global", "--network", NET, "-p", "8080:80")
-    formed.docker(1, "service", "create", "--name", "web", *options, *PAGE)
+    formed.docker(1, "service", "create", "--detach", "--name", "web", *options, *PAGE)
     tasks = {task.place: task for task in formed.settled("web", 3)}
     form = f'{{{{(index .NetworkSettings.Networks "{NET}").IPAddress}}}}'
     address = formed.docker(2, "inspect", "-f", form, tasks[2].container_id).strip()
     numbers = (int(part) for part in address.split("."))
     mac = "02:42:" + ":".join(f"{number:02x}" for number in numbers)
-    seen = run(formed, f"ip neigh show nud permanent | grep '^{address} '")
-    port = re.search(r"dev (swx\d+)", seen)
-    assert port is not None
+    listing = f"ip neigh show nud permanent | grep '^{address} '"
+    port = formed.awaited(
+        "host 1 knows that task", lambda: re.search(r"dev (swx\d+)", run(formed, listing))
+    )
     pid = formed.docker(1, "inspect", "-f", "{{.State.Pid}}", tasks[1].container_id).strip()
-    yield Place(port[1].replace("swx", "swb"), port[1], address, mac, formed.ip(2), pid)
-    formed.empty()
-    formed.eventually("the network is free", lambda: bool(formed.docker(1, "network", "rm", NET)))
+    return Place(port[1].replace("swx", "swb"), port[1], address, mac, formed.ip(2), pid)
 
 
 def run(swarm: RealSwarm, script: str) -> str:
@@ -115,16 +147,16 @@ def test_nothing_is_repaired_where_nobody_broke_anything(formed: RealSwarm, plac
 
 @pytest.mark.parametrize("damage", DAMAGE.values(), ids=DAMAGE)
 def test_what_somebody_changed_is_right_again_within_seconds(
-    formed: RealSwarm, place: Place, damage: str
+    formed: RealSwarm, place: Place, damage: tuple[str, ...]
 ) -> None:
     state = _STATE.format(pid=place.pid)
     repairs = told(formed).repairs
     before = run(formed, state)
     assert place.address in before
-    run(formed, damage.format(**place._asdict()))
+    run(formed, "; ".join(damage).format(**place._asdict()))
     formed.eventually("it is told", lambda: told(formed).repairs > repairs, LONGEST_S)
     formed.eventually("all is as before", lambda: run(formed, state) == before, LONGEST_S)
-    assert told(formed).is_in_line
+    formed.eventually("the node is in line", lambda: told(formed).is_in_line, LONGEST_S)
 
 
 @pytest.mark.usefixtures("place")
@@ -144,33 +176,10 @@ def test_a_full_conntrack_table_is_named_and_stops_no_task(formed: RealSwarm):
     assert "connection tracking" not in formed.docker(1, "info", "--format", "{{.Warnings}}")
 
 
-#: As on Ubuntu 24.04 with a newer kernel, but for every listing.  It lasts until the host is reset.
-_SPOIL_LISTINGS = """
-mkdir /run/whole
-for name in ip bridge ss; do
-    program=$(readlink -f $(command -v $name))
-    cp $program /run/whole/$name
-    cat > /run/whole/$name.sh <<END
-#!/bin/sh
-case " \\$* " in *" -batch "* | *" add "* | *" del "*) exec /run/whole/$name "\\$@" ;; esac
-echo "$name \\$*" >> /run/whole/asked
-echo '[{"ifname":"swx4096",fan-map'
-kill -SEGV \\$\\$
-END
-    chmod +x /run/whole/$name.sh
-    mount --bind /run/whole/$name.sh $program
-done
-"""
-
-
 @pytest.mark.usefixtures("place")
 def test_a_host_whose_ip_crashes_in_listings_joins_and_carries_traffic(formed: RealSwarm):
     host = formed.host(3)
-    formed.docker(3, "swarm", "leave")
-    formed.docker(1, "node", "rm", "--force", host)
-    formed.lab.run(host, ["sh", "-ec", _SPOIL_LISTINGS])
     assert "fan-map" in formed.lab.run(host, ["ip", "-j", "-d", "address"], is_checked=False)
-    formed.join(3, formed.token("worker"))
 
     def tasks() -> dict[int, str]:
         return {task.place: task.container_id for task in formed.running("web")}
@@ -181,7 +190,6 @@ def test_a_host_whose_ip_crashes_in_listings_joins_and_carries_traffic(formed: R
     def by_name() -> str:
         return formed.docker(3, "exec", tasks()[3], "timeout", "2", "wget", "-qO-", "web").strip()
 
-    formed.eventually("its task runs", lambda: bool(formed.containers("web", [3])))
     formed.eventually("all tasks answer", lambda: 3 in tasks() and names(by_name))
     formed.lab.run(host, ["sh", "-c", "ip link del $(cd /sys/class/net; ls -d swb* | head -n 1)"])
     formed.eventually(
@@ -192,4 +200,6 @@ def test_a_host_whose_ip_crashes_in_listings_joins_and_carries_traffic(formed: R
         "the doctor is content",
         lambda: formed.daemons[3].get("/swarmd/doctor?local=1")["InLine"] == [host],
     )
-    assert formed.lab.run(host, ["cat", "/run/whole/asked"]) == "ip -j -d address\n"
+    asked = set(formed.lab.run(host, ["cat", "/run/whole/asked"]).splitlines())
+    # A daemon that starts looks for its relay's route, and goes on without an answer.
+    assert asked - {" ".join(SHOW_WAY)} == {"ip -j -d address"}

@@ -42,7 +42,7 @@ def test_one_command_gives_tasks_of_all_hosts_addresses_in_the_hosts_network(
     subnet = ("--subnet", "10.66.0.0/24", "--ip-range", "10.66.0.64/28", "--gateway", "10.66.0.1")
     swarm.docker(1, *_MACVLAN, *subnet, *_PARENT, "lan")
     spread = ("--mode", "global", "--network", "lan")
-    swarm.docker(1, "service", "create", BRIEFLY, "--name", "web", *spread, *SLEEP)
+    swarm.docker(1, "service", "create", "--detach", "--name", "web", *spread, *SLEEP)
     tasks = swarm.settled("web", 3)
     places = {address(swarm, task.place, task.container_id): task for task in tasks}
     assert len(places) == 3
@@ -89,12 +89,17 @@ def test_each_node_s_own_configuration_is_used_where_there_is_one(swarm: RealSwa
         swarm.docker(number, "network", "rm", "part")
 
 
-@pytest.mark.parametrize(("network", "start"), [("bridge", "172.17."), ("host", "")])
-def test_a_service_may_use_the_engine_s_own_networks(swarm, network, start) -> None:
-    swarm.docker(1, "service", "create", BRIEFLY, "--name", "web", "--network", network, *SLEEP)
-    (task,) = swarm.settled("web", 1)
-    shown = swarm.docker(task.place, "exec", task.container_id, "ip", "-4", "addr", "show", "eth0")
-    assert f"inet {start or swarm.ip(task.place) + '/'}" in shown
+def test_a_service_may_use_the_engine_s_own_networks(swarm) -> None:
+    starts = {"bridge": "172.17.", "host": ""}
+    for network in starts:
+        options = ("--detach", "--name", f"in-{network}", "--network", network)
+        swarm.docker(1, "service", "create", *options, *SLEEP)
+    for network, start in starts.items():
+        (task,) = swarm.settled(f"in-{network}", 1)
+        shown = swarm.docker(
+            task.place, "exec", task.container_id, "ip", "-4", "addr", "show", "eth0"
+        )
+        assert f"inet {start or swarm.ip(task.place) + '/'}" in shown
 
 
 def test_a_list_of_networks_is_filtered_by_scope(swarm) -> None:

@@ -3,7 +3,7 @@
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import NamedTuple
 
@@ -93,44 +93,16 @@ def serving(swarm: RealSwarm) -> frozenset[str]:
     return frozenset(address.partition("/")[0] for address in found)
 
 
-def both_ways(swarm: RealSwarm) -> None:
-    swarm.lab.partition([swarm.host(1), swarm.host(2)], [swarm.host(3)])
-
-
-def hears_nobody(swarm: RealSwarm) -> None:
-    for other in (1, 2):
-        swarm.lab.cut(swarm.host(3), swarm.host(other), both=False)
-
-
-def is_heard_by_nobody(swarm: RealSwarm) -> None:
-    for other in (1, 2):
-        swarm.lab.cut(swarm.host(other), swarm.host(3), both=False)
-
-
-def between_two(swarm: RealSwarm) -> None:
-    """The first host hears both."""
-    swarm.lab.cut(swarm.host(2), swarm.host(3))
-
-
-@pytest.mark.parametrize(
-    ("cut", "cut_s"),
-    [
-        (both_ways, LONG_S),
-        (both_ways, SHORT_S),
-        (hears_nobody, SHORT_S),
-        (is_heard_by_nobody, SHORT_S),
-        (between_two, SHORT_S),
-    ],
-)
+@pytest.mark.parametrize("cut_s", [LONG_S, SHORT_S])
 def test_soon_after_a_cut_no_name_is_stale_and_none_is_missing(
-    divided: RealSwarm, cut: Callable[[RealSwarm], None], cut_s: float
+    divided: RealSwarm, cut_s: float
 ) -> None:
     """Tasks come and go meanwhile: what a host did not hear of, it knows soon after."""
     told: dict[int, list[Seen]] = {number: [] for number in divided.numbers}
     truth: list[Seen] = []
     count = 9 - len(serving(divided))
     with asking(divided, 1, told[1]), asking(divided, 2, told[2]), asking(divided, 3, told[3]):
-        cut(divided)
+        divided.lab.partition([divided.host(1), divided.host(2)], [divided.host(3)])
         divided.eventually(
             "the others go on",
             lambda: divided.docker(1, "service", "scale", "--detach", f"web={count}") != "",

@@ -5,13 +5,12 @@ import subprocess
 import time
 from collections.abc import Iterator
 from functools import partial
-from itertools import product
 from pathlib import Path
 
 import pytest
 
 from swarmd.model.networking.devices import mac_of
-from tests.real.swarm import BRIEFLY, COMMAND_S, SLEEP, WEB, DockerError, RealSwarm
+from tests.real.swarm import COMMAND_S, SLEEP, WEB, DockerError, RealSwarm
 from tools.lab.waits import stretch
 
 pytestmark = [pytest.mark.real, pytest.mark.shares_swarm]
@@ -19,6 +18,7 @@ pytestmark = [pytest.mark.real, pytest.mark.shares_swarm]
 NET = "back"
 SUBNET = "10.91.0.0/24"
 PAGE = ("busybox", "sh", "-c", WEB)
+_CREATE_WEB = ("service", "create", "-d", "--name=web", "--network", NET, "--replicas=2", *PAGE)
 #: Asks again and again, and says how often nobody answered once it is asked to end.
 _ASKS = (
     "until [ -e /go ]; do sleep 0.1; done; "
@@ -78,10 +78,8 @@ def reaches(swarm: RealSwarm, number: int, container: str, *hosts: str) -> None:
 
 
 def test_containers_and_tasks_of_all_hosts_find_one_another_by_every_name(net: RealSwarm) -> None:
-    """A proxy on a worker, a shell on a manager, and a service."""
-    net.docker(
-        1, "service", "create", BRIEFLY, "--name", "web", "--network", NET, "--replicas", "2", *PAGE
-    )
+    """A proxy on a worker, a shell on a manager, a service, and one that joins while it runs."""
+    net.docker(1, *_CREATE_WEB)
     tasks = net.settled("web", 2)
     names = ("--network-alias", "front", "--hostname", "edge")
     proxy = run(net, 3, "proxy", *names, image=PAGE)
@@ -91,8 +89,25 @@ def test_containers_and_tasks_of_all_hosts_find_one_another_by_every_name(net: R
     everywhere = ("proxy", "front", "edge", short, f"proxy.{NET}", proxy)
     reaches(net, 2, "shell", "web", *everywhere)
     reaches(net, tasks[0].place, tasks[0].container_id, *everywhere)
-    pages = {fetched(net, 2, "shell", "web") for _ in range(8)}
-    assert len(pages) == 2, "both tasks answer"
+    net.eventually(
+        "both tasks answer", lambda: len({fetched(net, 2, "shell", "web") for _ in range(4)}) == 2
+    )
+
+    # It resolves names as well, though its engine was not told of our resolver when it was made.
+    net.docker(3, "run", "-d", "--label", "plain", "--name", "late", *PAGE)
+    net.docker(3, "network", "connect", "--alias", "guest", NET, "late")
+    reaches(net, 2, "shell", "guest", "late", address(net, 3, "late"))
+    reaches(net, 3, "late", "web")
+    net.docker(3, "network", "disconnect", NET, "late")
+    with pytest.raises(DockerError):
+        fetched(net, 2, "shell", "late")
+    pid = net.docker(3, "inspect", "-f", "{{.State.Pid}}", "late").strip()
+    tables = ["nsenter", "-t", pid, "-n", "nft", "list", "tables"]
+    net.eventually(
+        "no rule of ours is left", lambda: "swarmd" not in net.lab.run(net.host(3), tables)
+    )
+    with pytest.raises(DockerError, match="is not connected to"):
+        net.docker(3, "network", "disconnect", NET, "late")
 
 
 def test_compose_joins_an_external_network_on_a_manager_and_on_a_worker(
@@ -152,16 +167,13 @@ def test_a_container_s_network_is_shown_as_the_user_made_it(net: RealSwarm) -> N
     assert [one["Name"] for one in json.loads(members).values()] == ["one"]
 
 
-def test_a_network_takes_no_containers_unless_it_was_made_for_them(net: RealSwarm) -> None:
-    net.docker(1, "network", "create", "-d", "overlay", "closed")
-    try:
-        for number in (1, 3):
-            with pytest.raises(DockerError, match="network closed not manually attachable"):
-                net.docker(number, "run", "--rm", "--network", "closed", *SLEEP)
-            with pytest.raises(DockerError, match="network nowhere not found"):
-                net.docker(number, "run", "--rm", "--network", "nowhere", *SLEEP)
-    finally:
-        net.docker(1, "network", "rm", "closed")
+def test_a_network_takes_no_containers_unless_it_was_made_for_them(swarm: RealSwarm) -> None:
+    swarm.docker(1, "network", "create", "-d", "overlay", "closed")
+    for number in (1, 3):
+        with pytest.raises(DockerError, match="network closed not manually attachable"):
+            swarm.docker(number, "run", "--rm", "--network", "closed", *SLEEP)
+        with pytest.raises(DockerError, match="network nowhere not found"):
+            swarm.docker(number, "run", "--rm", "--network", "nowhere", *SLEEP)
 
 
 def test_a_network_in_use_stays_and_an_address_is_free_whoever_removes_the_container(
@@ -214,27 +226,6 @@ def test_a_container_with_a_fixed_address_is_replaced_in_the_order_of_compose(
     reaches(net, 3, "new", "new")
 
 
-def test_a_container_joins_and_leaves_while_it_runs(net: RealSwarm) -> None:
-    """It resolves names as well, though its engine was not told of our resolver when it was made."""
-    net.docker(1, "service", "create", BRIEFLY, "--name", "web", "--network", NET, *PAGE)
-    net.settled("web", 1)
-    run(net, 2, "shell")
-    net.docker(3, "run", "-d", "--label", "plain", "--name", "late", *PAGE)
-    net.docker(3, "network", "connect", "--alias", "guest", NET, "late")
-    reaches(net, 2, "shell", "guest", "late", address(net, 3, "late"))
-    reaches(net, 3, "late", "web")
-    net.docker(3, "network", "disconnect", NET, "late")
-    with pytest.raises(DockerError):
-        fetched(net, 2, "shell", "late")
-    pid = net.docker(3, "inspect", "-f", "{{.State.Pid}}", "late").strip()
-    tables = ["nsenter", "-t", pid, "-n", "nft", "list", "tables"]
-    net.eventually(
-        "no rule of ours is left", lambda: "swarmd" not in net.lab.run(net.host(3), tables)
-    )
-    with pytest.raises(DockerError, match="is not connected to"):
-        net.docker(3, "network", "disconnect", NET, "late")
-
-
 def _post(swarm: RealSwarm, number: int, target: str, body: object) -> None:
     socket = str(swarm.daemons[number].socket_path)
     argv = ["curl", "-sS", "--fail-with-body", "--unix-socket", socket, "-d", json.dumps(body)]
@@ -252,7 +243,7 @@ def test_a_container_is_recreated_from_what_inspect_shows(net: RealSwarm) -> Non
     before = run(net, 3, "proxy", "--network-alias", "door", image=PAGE)
     net.docker(3, "network", "connect", other, "proxy")
     run(net, 2, "shell", image=PAGE)
-    for version, first in product(("", "/v1.25"), (NET, other)):
+    for version, first in (("", other), ("/v1.25", NET)):
         (old,) = json.loads(net.docker(3, "inspect", "proxy"))
         assert not old["HostConfig"]["Dns"]
         ends = old["NetworkSettings"]["Networks"]
@@ -275,6 +266,7 @@ def test_a_container_is_recreated_from_what_inspect_shows(net: RealSwarm) -> Non
 def test_a_container_that_its_engine_restarts_keeps_its_place_while_swarmd_is_away(
     net: RealSwarm,
 ) -> None:
+    """After a restart of the engine, of the container, and of the host."""
     before = run(net, 3, "proxy", "--restart", "always", image=PAGE)
     run(net, 2, "shell")
     reaches(net, 2, "shell", "proxy")
@@ -288,11 +280,6 @@ def test_a_container_that_its_engine_restarts_keeps_its_place_while_swarmd_is_aw
     reaches(net, 2, "shell", "proxy")
     assert address(net, 3, "proxy") == before
 
-
-def test_a_host_that_lost_its_power_comes_back_with_its_containers(net: RealSwarm) -> None:
-    before = run(net, 3, "proxy", "--restart", "always", image=PAGE)
-    run(net, 2, "shell")
-    reaches(net, 2, "shell", "proxy")
     net.lab.poweroff(net.host(3))
     net.eventually("its name leads nowhere", partial(_is_unknown, net, "proxy"))
     net.lab.poweron(net.host(3))
@@ -307,9 +294,7 @@ def test_a_host_that_lost_its_power_comes_back_with_its_containers(net: RealSwar
 
 def test_no_request_of_a_container_is_lost_while_swarmd_restarts(net: RealSwarm) -> None:
     """Of what it has resolved: it asks a service's virtual address all the time."""
-    net.docker(
-        1, "service", "create", BRIEFLY, "--name", "web", "--network", NET, "--replicas", "2", *PAGE
-    )
+    net.docker(1, *_CREATE_WEB)
     net.settled("web", 2)
     shown = net.docker(1, "service", "inspect", "-f", "{{json .Endpoint.VirtualIPs}}", "web")
     [vip] = json.loads(shown)

@@ -1,20 +1,19 @@
 """A port with an address answers there and nowhere else, as real packets show."""
 
 import json
-import subprocess
 import sys
 from contextlib import contextmanager
 
 import pytest
 
 from tests.real import steady
+from tests.real.routed import OUTSIDE, swarmd
+from tests.real.shared_swarm import SharedSwarm
 from tests.real.steady import PORT, SERVICE
-from tests.real.swarm import DockerError, RealSwarm
-from tools.lab.waits import stretch
+from tests.real.swarm import RealSwarm
 
-pytestmark = pytest.mark.real
+pytestmark = [pytest.mark.real, pytest.mark.shares_swarm]
 
-OUTSIDE = 4
 #: Asks a port at each address, by TCP and UDP.  Prints what answered.
 _ASK = """
 import socket, sys
@@ -42,16 +41,6 @@ ip route del 127.0.0.0/8
 ip addr add 127.0.0.1/8 dev lo
 echo 0 > /proc/sys/net/ipv4/conf/eth0/route_localnet
 """
-
-
-def swarmd(swarm: RealSwarm, *argv: str) -> str:
-    command = [sys.executable, "-m", "swarmd", "-H", swarm.daemons[1].url, *argv]
-    done = subprocess.run(
-        command, capture_output=True, text=True, timeout=stretch(120), check=False
-    )
-    if done.returncode:
-        raise DockerError(done.stdout + done.stderr)
-    return done.stdout + done.stderr
 
 
 def answered(swarm: RealSwarm, number: int, *addresses: str, port: int = PORT) -> set[str]:
@@ -88,12 +77,13 @@ def publish(*ports: str, verb: str = "add") -> list[str]:
 
 
 @pytest.fixture(scope="module")
-def served(formed: RealSwarm):
+def served(hosts: RealSwarm, shared: SharedSwarm):
     """A service on all addresses, with its task on host 2."""
-    formed.add_ipv6()
-    steady.create_service(formed, f"--constraint=node.hostname=={formed.host(2)}")
-    yield formed
-    formed.empty()
+    with shared.on(hosts):
+        hosts.add_ipv6()
+        steady.create_service(hosts, "--detach", f"--constraint=node.hostname=={hosts.host(2)}")
+        hosts.settled(SERVICE, 1)
+        yield hosts
 
 
 def test_a_port_of_the_mesh_follows_its_addresses(served: RealSwarm):

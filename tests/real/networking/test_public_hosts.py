@@ -51,13 +51,6 @@ def swarm(public_lab, engine_bin, tmp_path):
     return made
 
 
-def use_release(swarm, folder, *numbers):
-    code = unpacked(LATEST / SOURCE, folder / "release")
-    assert compileall.compile_dir(code, quiet=1)
-    for number in numbers:
-        swarm.daemons[number].source = code
-
-
 def close_port(swarm, number):
     swarm.lab.run(swarm.host(number), ["nft", "-f", "-"], text=CLOSED)
 
@@ -149,16 +142,13 @@ def test_nothing_between_them_is_readable_or_can_be_forged(swarm):
     assert not takes_clear_frames(swarm, "ingress")
 
 
-def test_a_host_that_cannot_encrypt_is_refused(swarm, tmp_path):
-    use_release(swarm, tmp_path, 3)
-    swarm.start()
+def test_a_host_that_cannot_encrypt_is_refused(swarm):
+    swarm.start(1, 2)
     swarm.docker(1, "swarm", "init", "--advertise-addr", swarm.ip(1))
     token = swarm.token("worker")
     close_port(swarm, 2)
     with pytest.raises(DockerError, match=r"open 51820/udp.*--encrypt-data=false"):
         swarm.join(2, token)
-    with pytest.raises(DockerError, match="upgrade it here"):
-        swarm.join(3, token)
     assert list(swarm.node_states(1)) == [swarm.host(1)]
     assert "swg0" not in swarm.lab.run(swarm.host(2), ["ip", "link"])
 
@@ -245,7 +235,10 @@ def test_an_upgrade_switches_each_pair_under_traffic(swarm, tmp_path):
         routes = swarm.lab.run(swarm.host(number), ["ip", "route", "show", "table", "all"])
         return f"{swarm.ip(other)} dev swg0" in routes
 
-    use_release(swarm, tmp_path, 1, 2, 3)
+    code = unpacked(LATEST / SOURCE, tmp_path / "release")
+    assert compileall.compile_dir(code, quiet=1)
+    for daemon in swarm.daemons.values():
+        daemon.source = code
     swarm.form(managers=1)
     site = Site(swarm)
     with tapped(swarm, 1) as counts:

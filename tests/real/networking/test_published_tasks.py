@@ -147,16 +147,13 @@ def test_answers_by_a_tasks_own_network_reach_every_kind_of_client(swarm):
         for host in hosts:
             host(["sysctl", f"{setting}={before}"])
 
-
-def test_answers_by_a_tasks_own_network_pass_a_host_that_ignores_foreign_arp_requests(swarm):
-    host = partial(swarm.lab.run, swarm.host(3))
-    swarm.docker(1, "network", "create", "-d", "overlay", "back")
-    create(swarm, "web", "--network=back", "-p", "8080:80")
-    host(["sysctl", "net.ipv4.conf.all.arp_ignore=2"])
+    # A host that ignores foreign ARP requests, and a task that has yet to ask for its gateway.
+    create(swarm, "later", "--network=back", "-p", "8081:80")
+    hosts[2](["sysctl", "net.ipv4.conf.all.arp_ignore=2"])
     try:
-        check_clients(swarm, 8080)
+        check_clients(swarm, 8081)
     finally:
-        host(["sysctl", "net.ipv4.conf.all.arp_ignore=0"])
+        hosts[2](["sysctl", "net.ipv4.conf.all.arp_ignore=0"])
 
 
 def test_a_udp_server_has_its_default_route_in_the_ingress_network(swarm):

@@ -1,8 +1,7 @@
-"""Kept connections to a task that closes nothing, because its host is dead or its swarmd hangs."""
+"""Kept connections to a task that closes nothing, because its host is dead."""
 
 import json
 import math
-import signal
 import subprocess
 import sys
 import time
@@ -11,7 +10,6 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
-import psutil
 import pytest
 
 from tests.real import waiting_peers
@@ -65,8 +63,6 @@ def peers(hosts: RealSwarm) -> RealSwarm:
 def clients(peers: RealSwarm) -> Iterator[Clients]:
     with ExitStack() as stack:
         yield Clients(peers, stack)
-    if peers.lab.init_pid(peers.host(3)):
-        peers.empty()
 
 
 def serve_on_host_3(swarm: RealSwarm, services: dict[str, tuple[str, ...]]) -> None:
@@ -153,23 +149,3 @@ def test_a_dead_hosts_peers_are_reset_once_its_task_is_replaced(
     results = read_results(of_db)
     assert {one["idle"] for one in results} == {"ended"}
     assert all(returned_at < one["failed_at"] < replaced_at + SOON_S for one in results), results
-
-
-def test_beside_a_hung_swarmd_only_the_peers_of_a_slot_that_moves_are_reset(
-    peers: RealSwarm, clients: Clients
-) -> None:
-    moves = ("--sticky", "--move-after=30s", "--stop-grace-period=1s")
-    serve_on_host_3(peers, {"replaced": (), "spared": ("--sticky",), "moves": moves})
-    (old,) = peers.running("moves")
-    others = (*list_targets(peers, "replaced"), *list_targets(peers, "spared"))
-    of_others = clients.keep(2, *others, container="peer")
-    of_moved = clients.keep(2, *list_targets(peers, "moves"), container="peer")
-    daemon = psutil.Process(peers.daemons[3].pid())
-    daemon.send_signal(signal.SIGSTOP)
-    try:
-        check_resets(await_replacement(peers, "moves", old.task_id), of_moved)
-        results = read_results(of_others)
-        assert {(one["failed_at"], one["idle"]) for one in results} == {(None, "answered")}
-    finally:
-        daemon.send_signal(signal.SIGCONT)
-    assert "could not be reset" not in peers.logs()

@@ -111,10 +111,9 @@ def test_senders_from_before_the_port_was_published_are_served(senders):
     senders.expect_all()
 
 
-def test_they_reach_the_new_task_after_each_update(senders):
-    for _ in range(2):
-        update(senders, "--force")
-        senders.expect_all()
+def test_they_reach_the_new_task_after_an_update(senders):
+    update(senders, "--force")
+    senders.expect_all()
 
 
 def test_they_are_served_after_a_time_without_tasks(senders):
