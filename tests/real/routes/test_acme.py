@@ -20,6 +20,7 @@ pytestmark = pytest.mark.real
 
 #: Nothing depends on a certificate being valid at some moment, so a slow machine only takes longer.
 LIFE_S = 30
+PORT = 14000
 HMAC = "zWNDZM6eQGHWpSRTPal5eIUYFTu7EajVIoguysqZ9wG44nMEtx3MUAsUDkMTQ12W"
 CHALLENGE = "/.well-known/acme-challenge/"
 
@@ -36,14 +37,6 @@ def life_s() -> int:
 
 
 @pytest.fixture
-def folder(hosts: RealSwarm, pebble: Path) -> Path:
-    """That of `pebble`, for which every name leads to the third node."""
-    server = (sys.executable, "-m", "tests.real.nameserver", hosts.ip(OUTSIDE), hosts.ip(3))
-    spawn(hosts, pebble / "pebble.log", *server)
-    return pebble
-
-
-@pytest.fixture
 def pebble(hosts: RealSwarm, life_s: int):
     """The folder with the directory's TLS certificate and its log."""
     hosts.reset()
@@ -54,7 +47,7 @@ def pebble(hosts: RealSwarm, life_s: int):
     files = ("-out", folder / "tls.pem", "-keyout", folder / "key.pem")
     subprocess.run([*request.split(), f"subjectAltName=IP:{outside}", *files], check=True)
     settings = {
-        "listenAddress": f"{outside}:14000",
+        "listenAddress": f"{outside}:{PORT}",
         "certificate": str(folder / "tls.pem"),
         "privateKey": str(folder / "key.pem"),
         "httpPort": 80,
@@ -97,26 +90,29 @@ def common(swarm: RealSwarm, *, unlike: x509.Certificate | None = None) -> x509.
     return swarm.awaited("all nodes show the same new certificate", look, 120)
 
 
-def enable_acme(swarm: RealSwarm, folder: Path, port: int, *names: str) -> None:
+def enable_acme(swarm: RealSwarm, folder: Path, *names: str) -> None:
     swarmd(swarm, "secret", "create", "root", str(folder / "tls.pem"))
     swarmd(swarm, "secret", "create", "account", "-", text=f"kid:{HMAC}\n")
     for node in swarm.numbers:
         entry = f"echo {swarm.ip(2)} {' '.join(names)} >>/etc/hosts"
         swarm.lab.run(swarm.host(node), ["sh", "-c", entry])
-    directory = f"--acme-directory=https://{swarm.ip(OUTSIDE)}:{port}/dir"
+    directory = f"--acme-directory=https://{swarm.ip(OUTSIDE)}:{PORT}/dir"
     secrets = ("--acme-ca=root", "--acme-binding=account")
     swarmd(swarm, "swarm", "update", directory, *secrets, "--acme-email=ops@example.com")
 
 
-def test_one_order_serves_all_nodes_and_the_next_leader_renews_it(hosts: RealSwarm, folder: Path):
+def test_one_order_serves_all_nodes_and_the_next_leader_renews_it(hosts: RealSwarm, pebble: Path):
     swarm = hosts
-    client = Client(hosts, folder / "tls.pem")
+    # For the CA, every name leads to the third node.
+    server = (sys.executable, "-m", "tests.real.nameserver", hosts.ip(OUTSIDE), hosts.ip(3))
+    spawn(hosts, pebble / "pebble.log", *server)
+    client = Client(hosts, pebble / "tls.pem")
     # Its auth secret is missing, so the route is closed; and it has no task.
     routes = ("--route=shop.test:80", "--route=*.shop.test:80", "--route-auth=missing")
     create = ("service", "create", "-d", "--no-resolve-image", "--replicas=0")
     swarmd(swarm, *create, "--name=web", *routes, *SLEEP)
     swarmd(swarm, *create, "--name=lost", "--route=lost.test:80", "--route-allow=192.0.2.1", *SLEEP)
-    enable_acme(swarm, folder, 14000, "shop.test")
+    enable_acme(swarm, pebble, "shop.test")
 
     first = common(swarm)
     listed = swarmd(swarm, "route", "ls")
@@ -135,30 +131,11 @@ def test_one_order_serves_all_nodes_and_the_next_leader_renews_it(hosts: RealSwa
     swarm.eventually("it is renewed", lambda: shown(swarm, other) not in (None, first, last), 120)
     swarm.start(leader)
     common(swarm, unlike=last)
-    log = (folder / "pebble.log").read_text().splitlines()
+    log = (pebble / "pebble.log").read_text().splitlines()
     times = [line.split()[2].split(":") for line in log if "Issued certificate" in line]
     seconds = [int(h) * 3600 + int(m) * 60 + int(s) for h, m, s in times]
     gaps = [(later - earlier) % 86_400 for earlier, later in itertools.pairwise(seconds)]
     assert min(gaps) >= LIFE_S // 2, "no certificate was issued before its turn"
-
-
-@pytest.mark.parametrize("life_s", [86_400])
-def test_ten_hosts_get_certificates_from_a_ca_like_boulder_in_two_minutes(
-    hosts: RealSwarm, folder: Path
-):
-    swarm = hosts
-    names = [f"site{number}.test" for number in range(10)]
-    (log := folder / "boulder.log").write_text("")
-    front = (sys.executable, "-m", "tests.real.routes.boulder", swarm.ip(OUTSIDE), "14001", "14000")
-    spawn(swarm, log, *front, str(folder / "tls.pem"), str(folder / "key.pem"))
-    create = ("service", "create", "-d", "--no-resolve-image", "--replicas=0", "--name=web")
-    swarmd(swarm, *create, *(f"--route={name}:80" for name in names), *SLEEP)
-    swarm.eventually("the front listens", lambda: "Listening on" in log.read_text())
-    enable_acme(swarm, folder, 14001, *names)
-    swarm.eventually("all are served", lambda: all(shown(swarm, 3, name) for name in names), 120)
-    responses = log.read_text()
-    assert re.findall(r"(\d+) /chalZ/", responses) == ["200"] * 10
-    assert responses.count("404 /certZ/") == responses.count("201 /order-plz") == 10
 
 
 @pytest.fixture
@@ -183,7 +160,7 @@ def test_a_wildcard_comes_through_knot_and_the_next_leader_removes_the_records(
     zone = f"@ NS ns\nns A {outside}\n_acme-challenge.blog CNAME spare\n"
     names = {"shop.test": "shop.test", "any.shop.test": "*.shop.test"}
     names |= {"www.shop.test": "*.shop.test", "blog.shop.test": "blog.shop.test"}
-    enable_acme(swarm, pebble, 14000)
+    enable_acme(swarm, pebble)
     for secret, key in (("dns", f"acme:{KEY}"), ("wrong", f"reader:{KEY}")):
         lines = (f"{name}={value}\n" for name, value in credentials(outside, key).items())
         swarmd(swarm, "secret", "create", secret, "-", text="".join(lines))

@@ -1,6 +1,7 @@
 """Clients know only the floating address, while its holder is drained, hangs and dies.
 
-The tests are one story, told with each build of keepalived.  The first host is the only manager, and has the site's task.
+The tests are one story.  The first host is the only manager, and has the site's task.  The other two
+hold the address in turn: the second with the installed keepalived, and the third with Debian 13's.
 """
 
 import contextlib
@@ -14,7 +15,7 @@ import pytest
 
 from swarmd.routes.haproxy.health import PATH
 from swarmd.routes.haproxy.program import find_program
-from tests.real.keepalived import BUILDS, NEWER, select_build
+from tests.real.keepalived import NEWER, select_build
 from tests.real.routed import OUTSIDE, Client, create, swarmd
 from tests.real.swarm import DockerError
 from tools.lab.waits import stretch
@@ -88,22 +89,13 @@ class Site:
         print(seen)  # noqa: T201 - for -rP
 
 
-@pytest.fixture(scope="module", params=BUILDS)
-def build(request, hosts, tmp_path_factory):
-    """The daemons find this build of keepalived."""
+@pytest.fixture(scope="module")
+def site(hosts, tmp_path_factory):
     program = tmp_path_factory.mktemp("build") / "swarmd"
-    script = f'{select_build(request.param)}\nexec {sys.executable} -m swarmd "$@"'
+    script = f'{select_build("debian-13")}\nexec {sys.executable} -m swarmd "$@"'
     program.write_text(f"#!/bin/sh -e\n{script}\n")
     program.chmod(0o700)
-    for daemon in hosts.daemons.values():
-        daemon.binary = program
-    yield request.param
-    for daemon in hosts.daemons.values():
-        daemon.binary = None
-
-
-@pytest.fixture(scope="module")
-def site(hosts, build, tmp_path_factory):
+    hosts.daemons[3].binary = program
     hosts.reset()
     hosts.form(managers=1)
     site = Site(hosts, tmp_path_factory.mktemp("floating") / "ca.pem")
@@ -115,8 +107,9 @@ def site(hosts, build, tmp_path_factory):
     site.update_node(1, "--label-add=swarmd.proxy=no")
     swarmd(hosts, "swarm", "update", "--floating-address", site.address)
     site.await_ready(2, 3)
-    command_line = site.shell(2, f"cat /proc/$(cat {FOLDER}/parent.pid)/cmdline")
-    assert (str(NEWER) in command_line) is (build != "installed"), command_line
+    for node in (2, 3):
+        command_line = site.shell(node, f"cat /proc/$(cat {FOLDER}/parent.pid)/cmdline")
+        assert (str(NEWER) in command_line) is (node == 3), command_line
     return site
 
 

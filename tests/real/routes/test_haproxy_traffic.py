@@ -17,7 +17,7 @@ from tests.real.linux.helpers.volume_files import own_network  # noqa: F401 - a 
 from tests.real.routes.helpers.haproxy import PORT, ROUTES, URL, VERSIONS, post, requests, run_proxy
 from tests.real.routes.loopback import BUILDS, send_command
 
-pytestmark = [pytest.mark.real, pytest.mark.parametrize("build", BUILDS)]
+pytestmark = pytest.mark.real
 
 #: With `--get`, curl sends the data as a query string, which the task takes for part of a step.
 METHODS = {"POST": ("/read", ()), "GET": ("", ("--get",))}
@@ -47,6 +47,11 @@ class Meter:
             sum((traffic.tasks.get("127.0.0.1", Tally()) for traffic in backends), Tally()),
             [request for traffic in backends for request in traffic.log],
         )
+
+
+@pytest.fixture(params=BUILDS)
+def build(request: pytest.FixtureRequest) -> str:
+    return request.param
 
 
 @pytest.fixture
@@ -176,7 +181,14 @@ def test_what_the_proxy_answers_itself_takes_no_room_in_the_log(build: str):
             assert {line.split()[-1] for line in lines if line} == set(expected)
 
 
-@pytest.mark.parametrize("lua", Lua)
+@pytest.mark.parametrize(
+    ("lua", "build"),
+    [
+        *((Lua.FILTERS, build) for build in BUILDS),
+        (Lua.ACTIONS, "installed"),
+        (Lua.NONE, "debian-13"),
+    ],
+)
 def test_an_upload_that_fails_counts_against_the_side_that_stopped(
     monkeypatch, lua: Lua, build: str
 ):

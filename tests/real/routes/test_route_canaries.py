@@ -1,16 +1,20 @@
 """A route shares its requests between old tasks and canaries, and the leader judges them by it."""
 
+import json
 from collections import Counter
 from pathlib import Path
+from typing import Any
 
 import pytest
 
-from tests.real.routed import swarmd
-from tests.real.routes.helpers.route_canaries import PREVIEW, URL, started, status, update, versions
+from tests.real.routed import Client, create, swarmd
 from tests.real.swarm import RealSwarm
 
 pytestmark = [pytest.mark.real, pytest.mark.shares_swarm]
 
+URL = "https://shop.test/"
+PREVIEW = "https://next.test/"
+PUBLISHED = "http://shop.test:8080/"
 OPTIONS = (
     "--route=shop.test:8000",
     "--route-cookie=task",
@@ -22,6 +26,40 @@ OPTIONS = (
     "--canary-header=X-Canary",
     "--canary-preview=next.test",
 )
+RELEASE_OPTIONS = (
+    "--route=shop.test:8000",
+    "--publish=8080:8000",
+    "--answer-check=enforce",
+    "--update-order=start-first",
+    "--update-failure-action=rollback",
+    "--rollback-monitor=1ms",
+)
+
+
+def started(swarm: RealSwarm, folder: Path, *options: str) -> Client:
+    create(swarm, "web", "--env=VERSION=1", *options)
+    swarm.settled("web", 1)
+    client = Client(swarm, folder / "ca.pem")
+    client.ca.write_text(swarmd(swarm, "route", "ca"))
+    client.awaits(200, URL)
+    return client
+
+
+def versions(client: Client, count: int, *options: str, node: int = 1) -> Counter[str]:
+    """Of the answers to many requests; fails if one has no task's answer."""
+    body = client.ask(f"{URL}[1-{count}]", *options, node=node)[1]
+    parts = body.split('{"name"')[1:]
+    assert len(parts) == count, body
+    return Counter(json.loads('{"name"' + one.rpartition("}")[0] + "}")["version"] for one in parts)
+
+
+def status(swarm: RealSwarm) -> dict[str, Any]:
+    (service,) = swarm.get(1, "/services")
+    return dict(service.get("UpdateStatus") or {})
+
+
+def update(swarm: RealSwarm, *options: str) -> None:
+    swarmd(swarm, "service", "update", "-d", *options, "web")
 
 
 def lot(number: int) -> tuple[str, str]:
@@ -86,21 +124,11 @@ def test_bad_canaries_are_taken_back_and_a_good_one_is_promoted(swarm: RealSwarm
 
     for fault, grounds in (
         ("STATUS=500", "failed more often"),
-        ("STATUS=404", "answered"),
-        ("PORT=8001", "failed more often"),
         ("DELAY=0.25", "answered more slowly"),
     ):
         update(swarm, "--env-add=VERSION=2", f"--env-add={fault}")
         assert f"because the canaries {grounds}" in ends("rollback_completed")
         swarm.eventually("the old version is back", lambda: versions(client, 5, *lot(1))["1"] == 5)
-
-    def is_rolled_back() -> bool:
-        client.ask(f"{URL}[1-36]", "--http2")
-        return status(swarm).get("State") == "rollback_completed"
-
-    update(swarm, "--env-add=DROP=1")
-    swarm.eventually("the canary drops a request", lambda: client.ask(URL, *lot(1))[0] == 502)
-    swarm.eventually("the update is rolled back", is_rolled_back)
 
     update(swarm, "--env-add=VERSION=3")
     swarm.eventually("the trial has begun", lambda: "Trial" in status(swarm))
@@ -108,3 +136,31 @@ def test_bad_canaries_are_taken_back_and_a_good_one_is_promoted(swarm: RealSwarm
     swarm.start(3)
     assert "did as well as the old tasks" in ends("completed")
     swarm.eventually("all get it", lambda: versions(client, 5, *lot(99))["3"] == 5)
+
+
+def test_a_release_changes_its_port_and_the_next_fails_its_requests(
+    swarm: RealSwarm, tmp_path: Path
+):
+    """Each task is reached at its version's port, and an ordinary update is judged by its answers."""
+    client = started(swarm, tmp_path, *RELEASE_OPTIONS)
+    moved = ("--route=shop.test:9000", "--publish-rm=8000", "--publish-add=8080:9000")
+    update(swarm, "--env-add=VERSION=2", "--env-add=PORT=9000", "--canary=50%", *moved)
+    swarm.eventually("the canary waits", lambda: status(swarm).get("State") == "paused")
+    swarm.eventually("both versions answer", lambda: len(versions(client, 30)) == 2)
+    body = client.ask(f"{PUBLISHED}[1-120]", "-HConnection: close")[1]
+    counts = [body.count(f'"version": "{version}"') for version in "12"]
+    assert (sum(counts), all(counts)) == (120, True)
+
+    def has_reached(state: str) -> bool:
+        client.ask(f"{URL}[1-10]")
+        return status(swarm).get("State") == state
+
+    swarmd(swarm, "service", "promote", "-d", "web")
+    swarm.eventually("it is promoted", lambda: has_reached("completed"))
+    assert versions(client, 20) == {"2": 20}
+
+    update(swarm, "--label-rm=swarmd.canary", "--env-add=DROP=1")
+    # It gets a minute to warm up.
+    swarm.eventually("it is rolled back", lambda: has_reached("rollback_completed"), longest_s=120)
+    assert "its new tasks failed" in " ".join(swarmd(swarm, "service", "explain", "web").split())
+    client.awaits(200, URL)

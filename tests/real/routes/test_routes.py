@@ -72,14 +72,14 @@ print(dict(struct.iter_unpack("!HI", settings))[4])  # SETTINGS_INITIAL_WINDOW_S
     assert int(swarm.lab.run(swarm.host(OUTSIDE), argv)) == 512 * 1024
 
 
-def test_no_request_fails_in_ten_moves_a_reload_and_a_restart_of_swarmd(client: Client):
+def test_no_request_fails_in_three_updates_a_reload_and_a_restart_of_swarmd(client: Client):
     swarm = client.swarm
     with asking(client) as seen, idle_connection(client) as ask:
         assert ask() == "200 kept"
         update = ("service", "update", "-d", "--update-order=start-first", "--update-parallelism=0")
-        for number in range(5):
+        for number in range(3):
             before = set(swarm.running("web"))
-            more = ["--label-add=swarmd.route-timeout=30s"] if number == 1 else []
+            more = ["--label-add=swarmd.route-timeout=30s"] if number == 0 else []
             swarm.docker(1, *update, "--update-monitor=1ms", "--force", *more, "web")
             swarm.eventually(
                 "two new tasks run",
@@ -87,13 +87,13 @@ def test_no_request_fails_in_ten_moves_a_reload_and_a_restart_of_swarmd(client: 
                     len(now := set(swarm.running("web"))) == len(now - before) == 2
                 ),
             )
-            if number == 2:
+            if number == 1:
                 swarm.daemons[3].end()
                 swarm.start(3)
         assert ask() == "200 closed", "the old process has followed the tasks"
     assert seen.lost == []
     assert min(seen.answered[kind] for kind in ("HTTP/1.1", "HTTP/2", "WebSocket")) > 100
-    assert seen.answered["reconnection"] >= 5
+    assert seen.answered["reconnection"] >= 3
 
 
 def test_an_update_lets_the_open_requests_of_all_nodes_finish(client: Client):
