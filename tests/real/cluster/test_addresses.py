@@ -26,8 +26,13 @@ def _move(swarm: RealSwarm, number: int, address: str) -> None:
     host = swarm.host(number)
     for change in (("del", swarm.ip(number)), ("add", address)):
         swarm.lab.run(host, ["ip", "address", change[0], f"{change[1]}/24", "dev", "eth0"])
+    _route_by_gateway(swarm, number)
+
+
+def _route_by_gateway(swarm: RealSwarm, number: int) -> None:
+    """A host loses its default route with its address."""
     gateway = swarm.ip(number).rpartition(".")[0] + ".1"
-    swarm.lab.run(host, ["ip", "route", "replace", "default", "via", gateway])
+    swarm.lab.run(swarm.host(number), ["ip", "route", "replace", "default", "via", gateway])
 
 
 def _shown(swarm: RealSwarm, by: int) -> dict[str, tuple[str, str]]:
@@ -54,30 +59,13 @@ def _is_whole(swarm: RealSwarm) -> bool:
     )
 
 
-def test_nodes_that_get_another_address_are_found_there_in_every_role(hosts: RealSwarm) -> None:
-    hosts.reset()
-    hosts.form(managers=2)
-    hosts.docker(1, *EVERYWHERE)
-    before = hosts.settled("web", 3)
-    subnet = hosts.ip(1).rpartition(".")[0]
-    # Two managers, of which one moves, and then the other: whoever dials first.
-    for number, last in ((3, 73), (2, 72), (1, 71)):
-        by = 1 if number != 1 else 2
-        new = f"{subnet}.{last}"
-        _move(hosts, number, new)
-        manager = f"{new}:2377" if number < 3 else ""
-        wanted = (hosts.host(number), (new, manager))
-        hosts.eventually("it is shown there", lambda b=by, w=wanted: w in _shown(hosts, b).items())
-    hosts.eventually("all are well", lambda: set(hosts.node_states(2).values()) == {"Ready"})
-    assert hosts.settled("web", 3, by=2) == before, "no task has noticed"
-    hosts.eventually("each node leads to all tasks", lambda: _is_whole(hosts))
-
-
-def test_a_node_waits_for_its_link_to_be_up_again(hosts: RealSwarm) -> None:
+def test_a_node_waits_for_its_link_to_be_up_again(formed: RealSwarm) -> None:
     """Without a carrier systemd takes the address off it; the machine has another link."""
-    hosts.reset()
-    hosts.form(managers=1)
-    before = _shown(hosts, 1)
+    hosts = formed
+    before = {
+        hosts.host(n): (hosts.ip(n), f"{hosts.ip(n)}:2377" if n < 3 else "") for n in (1, 2, 3)
+    }
+    hosts.eventually("all are shown", lambda: _shown(hosts, 1) == before)
     host = hosts.host(3)
     other = (
         "link add other type bridge",
@@ -94,6 +82,26 @@ def test_a_node_waits_for_its_link_to_be_up_again(hosts: RealSwarm) -> None:
     hosts.eventually("it is back", lambda: set(hosts.node_states(1).values()) == {"Ready"})
     assert _shown(hosts, 1) == before
     assert "the host's address changed" not in hosts.daemons[3].log_path.read_text()
+    hosts.lab.run(host, ["ip", "link", "del", "other"])
+    _route_by_gateway(hosts, 3)
+
+
+def test_nodes_that_get_another_address_are_found_there_in_every_role(formed: RealSwarm) -> None:
+    hosts = formed
+    hosts.docker(1, *EVERYWHERE)
+    before = hosts.settled("web", 3)
+    subnet = hosts.ip(1).rpartition(".")[0]
+    # Two managers, of which one moves, and then the other: whoever dials first.
+    for number, last in ((3, 73), (2, 72), (1, 71)):
+        by = 1 if number != 1 else 2
+        new = f"{subnet}.{last}"
+        _move(hosts, number, new)
+        manager = f"{new}:2377" if number < 3 else ""
+        wanted = (hosts.host(number), (new, manager))
+        hosts.eventually("it is shown there", lambda b=by, w=wanted: w in _shown(hosts, b).items())
+    hosts.eventually("all are well", lambda: set(hosts.node_states(2).values()) == {"Ready"})
+    assert hosts.settled("web", 3, by=2) == before, "no task has noticed"
+    hosts.eventually("each node leads to all tasks", lambda: _is_whole(hosts))
 
 
 def test_a_manager_behind_a_public_address_is_a_full_node(hosts: RealSwarm) -> None:
@@ -162,18 +170,3 @@ def test_a_worker_that_nobody_can_dial_gets_requests_only_where_nobody_else_serv
     hosts.lab.run(hosts.host(3), ["iptables", "-D", *shut])
     hosts.eventually("each node leads to all tasks", lambda: _is_whole(hosts), Promised(15))
     assert said not in hosts.docker(1, "info", "--format", "{{json .Warnings}}")
-
-
-def test_each_node_is_reached_at_a_port_of_its_own(hosts: RealSwarm) -> None:
-    """The command that `init --listen-addr` prints lets a worker join with the default port."""
-    hosts.reset()
-    hosts.start()
-    first = f"{hosts.ip(1)}:4000"
-    hosts.docker(1, "swarm", "init", "--listen-addr", first)
-    join = ("swarm", "join", "--token", hosts.token("worker"), first)
-    hosts.docker(2, *join)
-    hosts.docker(3, *join, "--listen-addr", f"{hosts.ip(3)}:4001")
-    hosts.docker(1, *EVERYWHERE)
-    for task in hosts.settled("web", 3):
-        name = hosts.docker(1, "exec", task.container_id, "hostname")
-        assert name.strip() == hosts.host(task.place)

@@ -79,6 +79,16 @@ def test_a_full_disk_refuses_writes_and_loses_none_and_the_node_recovers_by_itse
     alone.swarm.eventually("nothing is lost", lambda: alone.service_names() == wanted)
     assert "Traceback" not in alone.daemon.log_path.read_text()
 
+    # No swarm is founded on a full disk.
+    alone.swarm.docker(1, "swarm", "leave", "--force")
+    disk.fill()
+    with pytest.raises(DockerError, match=r"could not be created: .*No space left on device"):
+        alone.swarm.docker(1, "swarm", "init", "--advertise-addr", alone.swarm.ip(1))
+    state = alone.swarm.docker(1, "info", "--format", "{{.Swarm.LocalNodeState}}")
+    assert state.strip() == "inactive"
+    disk.free()
+    alone.swarm.docker(1, "swarm", "init", "--advertise-addr", alone.swarm.ip(1))
+
 
 def test_a_leader_whose_disk_is_full_makes_way_and_catches_up_when_there_is_room(
     lab: Lab, engine_bin: Path, tmp_path: Path
@@ -115,18 +125,7 @@ def test_a_leader_whose_disk_is_full_makes_way_and_catches_up_when_there_is_room
     other = next(number for number in (2, 3) if number != swarm.leader(1))
     swarm.daemons[other].end(signal.SIGKILL)
     swarm.awaited("a write with its vote", lambda: first.record("voted"))
-    swarm.reset()
-
-
-def test_a_swarm_is_not_founded_on_a_full_disk(alone: Alone, disk: SmallDisk) -> None:
-    alone.swarm.docker(1, "swarm", "leave", "--force")
-    disk.fill()
-    with pytest.raises(DockerError, match=r"could not be created: .*No space left on device"):
-        alone.swarm.docker(1, "swarm", "init", "--advertise-addr", alone.swarm.ip(1))
-    state = alone.swarm.docker(1, "info", "--format", "{{.Swarm.LocalNodeState}}")
-    assert state.strip() == "inactive"
-    disk.free()
-    alone.swarm.docker(1, "swarm", "init", "--advertise-addr", alone.swarm.ip(1))
+    swarm.power_off()
 
 
 def _names(swarm: RealSwarm, number: int) -> list[str]:

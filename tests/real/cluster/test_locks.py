@@ -12,9 +12,12 @@ from tools.lab.waits import stretch
 pytestmark = pytest.mark.real
 
 
-@pytest.fixture
+@pytest.fixture(scope="module")
 def swarm(hosts: RealSwarm) -> RealSwarm:
-    """Three managers, locked from the first moment on, and a service on all of them."""
+    """Three managers, locked from the first moment on, and a service on all of them.
+
+    The tests follow one another: the last one ends the lock.
+    """
     hosts.reset()
     hosts.start()
     # On a busy machine, a manager stays locked for more than three of the usual periods.

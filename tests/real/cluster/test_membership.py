@@ -9,32 +9,12 @@ from tests.real.swarm import SLEEP, DockerError, RealSwarm
 pytestmark = pytest.mark.real
 
 
-@pytest.fixture
+@pytest.fixture(scope="module")
 def swarm(hosts: RealSwarm) -> RealSwarm:
-    """A manager and two workers, for one test that changes them."""
+    """A manager and two workers, which the tests change one after another."""
     hosts.reset()
     hosts.form(managers=1)
     return hosts
-
-
-def test_a_node_is_promoted_leads_and_is_demoted(swarm: RealSwarm) -> None:
-    create = ("service", "create", "--detach", "--name", "sleeper", "--replicas", "3")
-    swarm.docker(1, *create, *SLEEP)
-    before = swarm.settled("sleeper", 3)
-    swarm.docker(1, "node", "promote", swarm.host(2), swarm.host(3))
-    swarm.eventually("both are managers", lambda: _managers(swarm, 3) == {1, 2, 3})
-    swarm.docker(2, "service", "create", "--detach", "--name", "mine", "--replicas", "0", "busybox")
-
-    swarm.docker(2, "node", "demote", swarm.host(1))
-    swarm.eventually("another leads", lambda: _managers(swarm, 2) == {2, 3})
-    with pytest.raises(DockerError, match="This node is not a swarm manager"):
-        swarm.docker(1, "node", "ls")
-    assert "mine" in swarm.docker(3, "service", "ls", "--format", "{{.Name}}").split()
-    swarm.docker(2, "node", "demote", swarm.host(3))
-    swarm.eventually("one is left", lambda: _managers(swarm, 2) == {2})
-    with pytest.raises(DockerError, match="last manager of the swarm"):
-        swarm.docker(2, "node", "demote", swarm.host(2))
-    assert swarm.settled("sleeper", 3, by=2) == before, "no task has noticed"
 
 
 def test_a_node_leaves_without_a_trace_and_is_removed(swarm: RealSwarm) -> None:
@@ -66,6 +46,7 @@ def test_a_node_leaves_without_a_trace_and_is_removed(swarm: RealSwarm) -> None:
     swarm.eventually("it is back", lambda: len(swarm.node_states(1)) == 3)
     swarm.docker(1, "service", "scale", "--detach", "sleeper=6")
     assert 3 in {task.place for task in swarm.settled("sleeper", 6)}
+    swarm.empty()
 
 
 def test_a_name_that_two_nodes_have_changes_and_removes_neither(swarm: RealSwarm) -> None:
@@ -84,37 +65,69 @@ def test_a_name_that_two_nodes_have_changes_and_removes_neither(swarm: RealSwarm
     assert living in swarm.docker(1, *listing)
     swarm.docker(1, "node", "rm", former)
     swarm.docker(1, "node", "demote", name)
+    swarm.eventually(
+        "it is a worker", lambda: _managers(swarm, 1) == {1} and not _is_manager(swarm, 3)
+    )
 
 
-def test_the_last_manager_leaves_only_by_force(swarm: RealSwarm) -> None:
+def test_nodes_are_promoted_and_demoted_and_the_last_manager_leaves_only_by_force(
+    swarm: RealSwarm,
+) -> None:
+    create = ("service", "create", "--detach", "--name", "kept", "--replicas", "3")
+    swarm.docker(1, *create, *SLEEP)
+    before = swarm.settled("kept", 3)
+    swarm.docker(1, "node", "promote", swarm.host(2), swarm.host(3))
+    swarm.eventually("both are managers", lambda: _managers(swarm, 3) == {1, 2, 3})
+    swarm.docker(2, "service", "create", "--detach", "--name", "mine", "--replicas", "0", "busybox")
+
+    swarm.docker(2, "node", "demote", swarm.host(1))
+    swarm.eventually("another leads", lambda: _managers(swarm, 2) == {2, 3})
+    swarm.eventually("it knows", lambda: not _is_manager(swarm, 1))
+    with pytest.raises(DockerError, match="This node is not a swarm manager"):
+        swarm.docker(1, "node", "ls")
+    assert "mine" in swarm.docker(3, "service", "ls", "--format", "{{.Name}}").split()
+    swarm.docker(2, "node", "demote", swarm.host(3))
+    swarm.eventually("one is left", lambda: _managers(swarm, 2) == {2})
+    with pytest.raises(DockerError, match="last manager of the swarm"):
+        swarm.docker(2, "node", "demote", swarm.host(2))
+    assert swarm.settled("kept", 3, by=2) == before, "no task has noticed"
+
     with pytest.raises(DockerError, match="You are attempting to leave the swarm on a node that"):
-        swarm.docker(1, "swarm", "leave")
-    swarm.docker(1, "swarm", "leave", "--force")
-    assert swarm.docker(1, "info", "--format", "{{.Swarm.LocalNodeState}}").strip() == "inactive"
-    swarm.docker(1, "swarm", "init", "--advertise-addr", swarm.ip(1))
-    assert set(swarm.node_states(1)) == {swarm.host(1)}
+        swarm.docker(2, "swarm", "leave")
+    swarm.docker(2, "swarm", "leave", "--force")
+    assert swarm.docker(2, "info", "--format", "{{.Swarm.LocalNodeState}}").strip() == "inactive"
+    swarm.docker(2, "swarm", "init", "--advertise-addr", swarm.ip(2))
+    assert set(swarm.node_states(2)) == {swarm.host(2)}
 
 
-def test_init_and_join_name_the_program_that_has_the_port_of_the_networks(
+def test_init_and_join_take_other_ports_and_name_the_program_that_has_one(
     hosts: RealSwarm,
 ) -> None:
-    """The host is a node all the same: its tasks may need no network."""
+    """Such a host is a node all the same: its tasks may need no network."""
     hosts.reset()
     hosts.start()
+    first = f"{hosts.ip(1)}:4000"
     said = "has port 4800/udp, which swarmd needs: stop that program"
     with held_port(hosts.lab, hosts.host(1), "udp", 4800):
-        here = ("--advertise-addr", hosts.ip(1), "--data-path-port", "4800")
+        here = ("--listen-addr", first, "--data-path-port", "4800")
         made = ran(hosts, "swarm", "init", *here)
     assert made.returncode == 0
     assert said in made.stderr
-    join = ("swarm", "join", "--token", hosts.token("worker"), f"{hosts.ip(1)}:2377")
+    join = ("swarm", "join", "--token", hosts.token("worker"), first)
     with held_port(hosts.lab, hosts.host(2), "udp", 4800):
         joined = ran(hosts, *join, by=2)
     assert joined.returncode == 0
     assert said in joined.stderr
-    assert ran(hosts, *join, by=3).stderr == ""
-    hosts.docker(1, "service", "create", "--detach", "--name", "sleeper", *SLEEP)
-    hosts.settled("sleeper", 1)
+    assert ran(hosts, *join, "--listen-addr", f"{hosts.ip(3)}:4001", by=3).stderr == ""
+    everywhere = ("--mode", "global", "--hostname", "{{.Node.Hostname}}")
+    hosts.docker(1, "service", "create", "--detach", "--name", "sleeper", *everywhere, *SLEEP)
+    for task in hosts.settled("sleeper", 3):
+        name = hosts.docker(1, "exec", task.container_id, "hostname")
+        assert name.strip() == hosts.host(task.place), "each node is reached at a port of its own"
+
+
+def _is_manager(swarm: RealSwarm, number: int) -> bool:
+    return swarm.docker(number, "info", "--format", "{{.Swarm.ControlAvailable}}").strip() == "true"
 
 
 def _managers(swarm: RealSwarm, by: int) -> set[int]:

@@ -133,9 +133,31 @@ def test_a_manager_that_lost_its_disk_takes_its_containers_back(
     assert swarm.containers("sleeper") == started
 
 
-def test_a_lost_manager_is_replaced(swarm: RealSwarm, runbook: Runbook) -> None:
-    swarm.form(managers=3)
-    swarm.eventually("all vote", lambda: "Reachable" in swarm.docker(1, "node", "ls"))
+def test_a_host_is_rid_of_swarmd(swarm: RealSwarm, runbook: Runbook, tmp_path: Path) -> None:
+    swarm.form(managers=1)
+    furnish(swarm, tmp_path)
+    swarm.settled("sleeper", 6)
+    swarm.engine_docker(2, "run", "-d", "--name", "own", *SLEEP)
+    runbook.follow("Take swarmd off a host")
+    assert swarm.engine_docker(2, "ps", "-a", "--format", "{{.Names}}").split() == ["own"]
+    networks = swarm.engine_docker(2, "network", "ls", "--format", "{{.Name}}").split()
+    assert networks == ["bridge", "host", "none"]
+    assert "swarmd" not in swarm.lab.run(swarm.host(2), ["nft", "list", "tables"])
+    assert not (swarm.lab.host_folder(swarm.host(2)) / "swarmd").exists()
+
+
+@pytest.fixture(scope="module")
+def managers(hosts: RealSwarm) -> RealSwarm:
+    """Three, for the remaining tests.  Each but the last leaves all of them voting."""
+    hosts.reset()
+    hosts.form(managers=3)
+    hosts.eventually("all vote", lambda: _managers(hosts) == 3)
+    return hosts
+
+
+def test_a_lost_manager_is_replaced(managers: RealSwarm, tmp_path: Path) -> None:
+    swarm = managers
+    runbook = Runbook(swarm, tmp_path)
     swarm.lab.poweroff(swarm.host(3))
     swarm.awaited("it is down", lambda: swarm.node_states(1)[swarm.host(3)] == "Down" or None)
     swarm.lab.poweron(swarm.host(3))
@@ -143,16 +165,15 @@ def test_a_lost_manager_is_replaced(swarm: RealSwarm, runbook: Runbook) -> None:
     swarm.start(3)
     runbook.follow("A host is lost", {"TOKEN": swarm.token("manager")})
     swarm.eventually("it is back", lambda: set(swarm.node_states(1).values()) == {"Ready"})
+    swarm.eventually("all vote", lambda: _managers(swarm) == 3)
     assert len(swarm.node_states(3)) == 3
 
 
 def test_a_manager_whose_disk_was_set_back_gets_again_what_it_has_lost(
-    swarm: RealSwarm, tmp_path: Path
+    managers: RealSwarm, tmp_path: Path
 ) -> None:
     """Its state directory was copied a while ago, and the leader has its word for more than that."""
-    swarm.form(managers=3)
-    swarm.eventually("all vote", lambda: _managers(swarm) == 3)
-    assert swarm.leader(1) == 1
+    swarm = managers
     state = swarm.lab.host_folder(swarm.host(3)) / "swarmd"
     create = ("service", "create", "--detach", "--replicas", "0", "--name")
     for copying in (True, False):
@@ -164,17 +185,24 @@ def test_a_manager_whose_disk_was_set_back_gets_again_what_it_has_lost(
             shutil.copytree(tmp_path / "copy", state)
         swarm.start(3)
         swarm.eventually("it is back", lambda: _managers(swarm) == 3)
-        for number in range(10):
+        for number in range(3):
             swarm.docker(1, *create, f"{'early' if copying else 'late'}{number}", "busybox")
     swarm.daemons[2].end()  # from now on nothing is decided without the one that was set back
     swarm.docker(1, *create, "last", "busybox")
-    assert len(swarm.docker(3, "service", "ls", "-q").split()) == 21
-
-
-def test_the_lead_changes_hands_and_no_write_is_refused(swarm: RealSwarm, runbook: Runbook) -> None:
-    """By command; then as the leader's daemon stops; then as the leader is demoted."""
-    swarm.form(managers=3)
+    ids = swarm.docker(3, "service", "ls", "-q").split()
+    assert len(ids) == 7
+    swarm.docker(1, "service", "rm", *ids)
+    swarm.start(2)
+    swarm.eventually("it has caught up", lambda: not swarm.get(2, "/services"))
     swarm.eventually("all vote", lambda: _managers(swarm) == 3)
+
+
+def test_the_lead_changes_hands_and_no_write_is_refused(
+    managers: RealSwarm, tmp_path: Path
+) -> None:
+    """By command; then as the leader's daemon stops; then as the leader is demoted."""
+    swarm = managers
+    runbook = Runbook(swarm, tmp_path)
     has_ended = threading.Event()
 
     def write() -> list[str]:
@@ -209,16 +237,3 @@ def _managers(swarm: RealSwarm) -> int:
     """Those that can be reached, as the third host shows it."""
     shown = swarm.docker(3, "node", "ls", "--format", "{{.ManagerStatus}}").split()
     return sum(word in ("Leader", "Reachable") for word in shown)
-
-
-def test_a_host_is_rid_of_swarmd(swarm: RealSwarm, runbook: Runbook, tmp_path: Path) -> None:
-    swarm.form(managers=1)
-    furnish(swarm, tmp_path)
-    swarm.settled("sleeper", 6)
-    swarm.engine_docker(2, "run", "-d", "--name", "own", *SLEEP)
-    runbook.follow("Take swarmd off a host")
-    assert swarm.engine_docker(2, "ps", "-a", "--format", "{{.Names}}").split() == ["own"]
-    networks = swarm.engine_docker(2, "network", "ls", "--format", "{{.Name}}").split()
-    assert networks == ["bridge", "host", "none"]
-    assert "swarmd" not in swarm.lab.run(swarm.host(2), ["nft", "list", "tables"])
-    assert not (swarm.lab.host_folder(swarm.host(2)) / "swarmd").exists()

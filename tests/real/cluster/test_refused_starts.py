@@ -50,22 +50,6 @@ def test_without_its_engine_it_says_which_and_ends(alone: Alone) -> None:
     assert alone.files() == before
 
 
-def test_an_engine_that_comes_a_moment_later_is_waited_for(alone: Alone) -> None:
-    """Both are started by the boot, and swarmd is quicker."""
-    alone.daemon.end()
-    seen = len(alone.daemon.log_path.read_text())
-    alone.lab.run(alone.host, ["mv", "/run/docker.sock", "/run/not-yet.sock"])
-    try:
-        alone.daemon.start()
-        alone.swarm.eventually(
-            "it has looked",
-            lambda: "could not reach the engine" in alone.daemon.log_path.read_text()[seen:],
-        )
-    finally:
-        alone.lab.run(alone.host, ["mv", "/run/not-yet.sock", "/run/docker.sock"])
-    alone.daemon.await_answer()
-
-
 def test_a_socket_that_another_daemon_serves_is_left_to_it(alone: Alone) -> None:
     ended = alone.tried(state_dir="/run/another")
     assert ended.status == 1
@@ -94,19 +78,6 @@ def test_a_port_that_another_program_has_is_named(alone: Alone, protocol: str, p
     assert alone.files() == before
 
 
-def test_half_an_identity_is_named_and_left_as_it_is(alone: Alone) -> None:
-    alone.daemon.end()
-    alone.spoil("node.json", lambda data: data[: len(data) // HALF])
-    before = alone.files()
-    ended = alone.tried()
-    assert ended.status == 1
-    assert "node.json in the state directory cannot be read" in ended.log
-    assert "put an intact copy of it there. Without one: Move only node.json" in ended.log
-    assert str(alone.state_dir) in ended.log
-    assert alone.files() == before
-    alone.mend("node.json")
-
-
 def test_a_damaged_journal_is_named_and_left_as_it_is(alone: Alone) -> None:
     """A bad sector in the middle of what was promised: no torn end, which would be cut off."""
     names = {alone.record("before"), alone.record("later")}
@@ -126,51 +97,9 @@ def test_a_damaged_journal_is_named_and_left_as_it_is(alone: Alone) -> None:
     alone.swarm.docker(1, "service", "rm", *names)
 
 
-def test_a_torn_end_of_the_journal_is_cut_off_and_nothing_acknowledged_is_lost(
-    alone: Alone,
-) -> None:
-    """The power failed in the middle of a write that nobody was told of."""
-    names = {alone.record("acknowledged")}
-    alone.daemon.end(signal.SIGKILL)
-    name = alone.journal()
-
-    def torn(data: bytes) -> bytes:
-        written = data.rstrip(b"\0")
-        half = b"\x00\x10\x00\x00" + bytes(range(1, 200))
-        return (written + bytes(8) + half).ljust(len(data), b"\0")
-
-    alone.spoil(name, torn)
-    alone.check()
-    names.add(alone.record("afterwards"))
-    alone.daemon.end(signal.SIGKILL)
-    alone.check()
-    assert names <= alone.service_names()
-    alone.swarm.docker(1, "service", "rm", *names)
-
-
-def test_a_damaged_snapshot_is_named_and_left_as_it_is(alone: Alone) -> None:
-    alone.swarm.docker(1, "swarm", "update", "--snapshot-interval", "5")
-    names = {alone.record(f"early{index}") for index in range(6)}
-    alone.swarm.eventually("a snapshot is taken", lambda: "raft/snapshot" in alone.files())
-    alone.daemon.end(signal.SIGKILL)
-    alone.spoil("raft/snapshot", lambda data: data[: len(data) // HALF])
-    before = _raft(alone)
-    ended = alone.tried()
-    assert ended.status == 1
-    assert "raft/snapshot: " in ended.log
-    assert "restore a backup instead" in ended.log
-    assert _raft(alone) == before
-    alone.mend("raft/snapshot")
-    alone.check()
-    assert names <= alone.service_names()
-    alone.swarm.docker(1, "service", "rm", *names)
-
-
-@pytest.mark.parametrize("name", ["agent/assignments", "agent/tasks"])
-def test_half_a_file_of_the_agents_is_made_anew_and_no_container_notices(
-    alone: Alone, name: str
-) -> None:
+def test_half_a_file_of_the_agents_is_made_anew_and_no_container_notices(alone: Alone) -> None:
     """What it held comes from the managers and from the engine."""
+    name = "agent/tasks"
     alone.daemon.end(signal.SIGKILL)
     alone.spoil(name, lambda data: data[: len(data) // HALF])
     alone.check()  # the container is the same

@@ -21,10 +21,10 @@ CRYPTO = X509Crypto()
 HOUR = 3600 * 10**9
 
 
-@pytest.fixture
+@pytest.fixture(scope="module")
 def swarm(hosts: RealSwarm) -> RealSwarm:
-    """Hosts without a swarm."""
-    hosts.reset()
+    """Two managers and a worker, with a service on all of them, until a test resets the hosts."""
+    _serve(hosts, managers=2)
     return hosts
 
 
@@ -48,10 +48,15 @@ def _root(swarm: RealSwarm, number: int) -> str:
     return swarm.docker(number, "swarm", "ca")
 
 
-def _serve(swarm: RealSwarm, *, managers: int) -> dict[str, str]:
-    """When the containers of a service on all nodes were started."""
+def _serve(swarm: RealSwarm, *, managers: int) -> None:
+    """A new swarm, with a service on all nodes."""
+    swarm.reset()
     swarm.form(managers=managers)
     swarm.docker(1, "service", "create", "-d", "--name", "kept", "--mode", "global", *SLEEP)
+
+
+def _started(swarm: RealSwarm) -> dict[str, str]:
+    """When the containers of that service were started."""
     swarm.settled("kept", 3)
     return swarm.containers("kept")
 
@@ -60,7 +65,7 @@ def test_a_leader_dies_in_a_rotation_and_a_node_is_away_and_all_come_back_in(
     swarm: RealSwarm, tmp_path: Path
 ) -> None:
     """The rotation waits for both; no container notices anything."""
-    started = _serve(swarm, managers=2)
+    started = _started(swarm)
     swarm.eventually("two vote", lambda: "Reachable" in swarm.docker(1, "node", "ls"))
     old = _root(swarm, 1)
     token = swarm.token("worker")
@@ -86,6 +91,7 @@ def test_a_leader_dies_in_a_rotation_and_a_node_is_away_and_all_come_back_in(
     # Whoever comes later has the new root by his token.
     swarm.docker(3, "swarm", "leave")
     swarm.join(3, swarm.token("worker"))
+    swarm.docker(1, "node", "rm", "--force", *_down(swarm))
 
 
 def _own_root(folder: Path) -> tuple[str, str]:
@@ -100,7 +106,7 @@ def test_all_certificates_have_ended_and_the_nodes_come_back_by_themselves(
     swarm: RealSwarm, tmp_path: Path
 ) -> None:
     """As if all hosts had been off for months."""
-    started = _serve(swarm, managers=2)
+    started = _started(swarm)
     root = _own_root(tmp_path)
     files = ("--ca-cert", str(tmp_path / "ca.pem"), "--ca-key", str(tmp_path / "ca.key"))
     swarm.docker(1, "swarm", "ca", "--rotate", "--quiet", *files)
@@ -155,9 +161,11 @@ def _external_ca(swarm: RealSwarm, folder: Path) -> Iterator[str]:
 
 
 def test_an_external_ca_signs_and_the_swarm_can_leave_it_again(
-    swarm: RealSwarm, tmp_path: Path
+    hosts: RealSwarm, tmp_path: Path
 ) -> None:
-    started = _serve(swarm, managers=1)
+    swarm = hosts
+    _serve(swarm, managers=1)
+    started = _started(swarm)
     _own_root(tmp_path)
     with _external_ca(swarm, tmp_path) as url:
         ca = ("--ca-cert", str(tmp_path / "ca.pem"), "--external-ca", f"protocol=cfssl,url={url}")

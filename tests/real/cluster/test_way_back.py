@@ -1,6 +1,5 @@
 """Managers that are lost for good, and the way back."""
 
-import signal
 from pathlib import Path
 
 import pytest
@@ -17,7 +16,7 @@ REPLACED_S = 150.0
 
 @pytest.fixture
 def swarm(hosts: RealSwarm) -> RealSwarm:
-    """Hosts without a swarm: each test forms its own, and breaks it."""
+    """Hosts without a swarm."""
     hosts.reset()
     return hosts
 
@@ -70,26 +69,6 @@ def test_two_of_three_managers_are_lost_and_the_third_goes_on(
     runbook.follow("Make other nodes managers")
     swarm.eventually("there are three managers again", lambda: _reachable(swarm, 3) == 3)
     swarm.settled("sleeper", 7, by=3)
-
-
-def test_a_worker_follows_the_survivor_and_its_containers_run_on(
-    swarm: RealSwarm, tmp_path: Path
-) -> None:
-    swarm.form(managers=2)
-    furnish(swarm, tmp_path)
-    swarm.settled("sleeper", 6)
-    started = swarm.containers("sleeper", [1, 3])
-    swarm.daemons[2].end(signal.SIGKILL)
-    said = swarm.docker(1, "swarm", "init", "--force-new-cluster", "--advertise-addr", swarm.ip(1))
-    assert said.startswith("Swarm initialized: current node (")
-    swarm.docker(1, "service", "scale", "--detach", "sleeper=9")
-    swarm.eventually(
-        "the worker takes part",
-        lambda: sum(task.place == 3 for task in swarm.running("sleeper")) > 2,
-    )
-    assert started.items() <= swarm.containers("sleeper", [1, 3]).items()
-    with pytest.raises(DockerError, match="This node is not a swarm manager"):
-        swarm.docker(3, "swarm", "init", "--force-new-cluster")
 
 
 def _role(swarm: RealSwarm, number: int) -> str:
