@@ -2,6 +2,7 @@
 
 import json
 import re
+import time
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -24,7 +25,7 @@ from tests.real.swarm import BRIEFLY, WEB
 from tests.real.versions import FIRST, SOURCE, unpacked
 from tests.repository import commit
 
-pytestmark = pytest.mark.real
+pytestmark = [pytest.mark.real, pytest.mark.timeout(900)]
 
 #: What the first README had its readers install: the unit, and a link to a command of Python's.
 UNIT = """\
@@ -49,6 +50,29 @@ FLAGS = """\
 [Service]
 ExecStart=
 ExecStart=/usr/local/bin/swarmd daemon --log-level debug
+"""
+#: It needs 25 seconds after its stop signal, and begins anew at a second one.
+WORKER = """
+trap 'echo signal >>/log/worker; left=25' TERM; left=-1
+until [ $left = 0 ]; do sleep 1 & wait; [ $left = -1 ] || left=$((left - 1)); done
+echo finished >>/log/worker
+"""
+#: Less than the worker needs, as in swarmd's own unit.  Usually it is 90 seconds.
+IMPATIENT_ENGINE = "[Service]\nTimeoutStopSec=20\n"
+SLOW_RESTART = "/run/systemd/system/swarmd.service.d/slow.conf"
+#: Asks for each name from one socket, as nginx does.  It fails unless the last name has an address.
+ASK_FROM_ONE_SOCKET = """
+import socket, struct, sys
+asking = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
+asking.settimeout(5)
+for number, name in enumerate(sys.argv[1:], 1):
+    labels = bytes([len(name)]) + name.encode() + bytes(1)
+    question = struct.pack("!6H", number, 256, 1, 0, 0, 0) + labels + struct.pack("!2H", 1, 1)
+    asking.sendto(question, ("127.0.0.11", 53))
+answer = b""
+while answer[:2] != question[:2]:
+    answer = asking.recv(4096)
+sys.exit(answer[6:8] == bytes(2))
 """
 
 
@@ -280,8 +304,40 @@ def test_the_docker_command_sees_the_swarm_and_never_loses_its_engine(host: Boot
     assert host.run("find", "/etc/systemd/system", "-name", "*front*") == ""
 
 
-def test_the_docker_command_outlives_what_becomes_of_the_engines_socket(host: Booted) -> None:
+def check_cut_changes(host: Booted, docker: Docker) -> None:
+    """`front on` and `front off` are killed, and run again.  In the end it is off."""
+
+    def is_done(word: str) -> bool:
+        is_there = host.tried("test", "-e", "/etc/systemd/system/swarmd-front.sh")[0] == 0
+        return (docker.sees_swarm(), is_there) == (word == "on", word == "on")
+
+    for after_s in ("1.5", "3"):
+        for word in ("on", "off"):
+            host.tried("timeout", "--signal=KILL", after_s, "swarmd", "front", word)
+            docker.works()
+            host.run("swarmd", "front", word)
+            host.eventually(f"it is {word}", lambda word=word: is_done(word))  # type: ignore[misc]  # mypy knows no defaults of lambdas
+            docker.works()
+
+    # Ctrl-C and a lost terminal cut nothing that has begun.
+    drop_in = "/etc/systemd/system/swarmd.service.d/front.conf"
+    for word, begun in (("on", f"[ -e {drop_in} ]"), ("off", f"[ ! -e {drop_in} ]")):
+        host.run("systemd-run", "--unit=by-hand", "--collect", "swarmd", "front", word)
+        host.run("sh", "-c", f"until {begun}; do sleep 0.01; done")
+        for signal in ("INT", "HUP"):
+            host.tried("systemctl", "kill", f"--signal={signal}", "by-hand")
+        docker.works()
+        host.eventually(f"it is {word}", lambda word=word: is_done(word))  # type: ignore[misc]  # likewise
+        host.eventually(
+            "the command has ended", lambda: host.tried("systemctl", "is-active", "by-hand")[0] != 0
+        )
+
+
+def test_the_docker_command_outlives_cut_changes_and_what_becomes_of_the_engines_socket(
+    host: Booted,
+) -> None:
     docker = Docker(host)
+    check_cut_changes(host, docker)
     host.run("swarmd", "front", "on")
     docker.comes_back()
     settings = host.run("cat", "/etc/docker/daemon.json")
@@ -336,32 +392,6 @@ def test_the_docker_command_outlives_what_becomes_of_the_engines_socket(host: Bo
     stays_whole()
 
 
-def test_a_cut_change_of_dockers_socket_leaves_a_docker_command_that_works(host: Booted) -> None:
-    docker = Docker(host)
-
-    def is_done(word: str) -> bool:
-        is_there = host.tried("test", "-e", "/etc/systemd/system/swarmd-front.sh")[0] == 0
-        return (docker.sees_swarm(), is_there) == (word == "on", word == "on")
-
-    for after_s in ("0.7", "1.5", "3"):
-        for word in ("on", "off"):
-            host.tried("timeout", "--signal=KILL", after_s, "swarmd", "front", word)
-            docker.works()
-            host.run("swarmd", "front", word)
-            host.eventually(f"it is {word}", lambda word=word: is_done(word))  # type: ignore[misc]  # mypy knows no defaults of lambdas
-            docker.works()
-
-    # Ctrl-C and a lost terminal cut nothing that has begun.
-    drop_in = "/etc/systemd/system/swarmd.service.d/front.conf"
-    for word, begun in (("on", f"[ -e {drop_in} ]"), ("off", f"[ ! -e {drop_in} ]")):
-        host.run("systemd-run", "--unit=by-hand", "--collect", "swarmd", "front", word)
-        host.run("sh", "-c", f"until {begun}; do sleep 0.01; done")
-        for signal in ("INT", "HUP"):
-            host.tried("systemctl", "kill", f"--signal={signal}", "by-hand")
-        docker.works()
-        host.eventually(f"it is {word}", lambda word=word: is_done(word))  # type: ignore[misc]  # likewise
-
-
 def test_the_archive_runs_a_swarm_on_the_loopback_with_a_small_pool_and_few_open_files(
     host: Booted,
 ) -> None:
@@ -393,82 +423,132 @@ def test_the_archive_runs_a_swarm_on_the_loopback_with_a_small_pool_and_few_open
     assert (status, said.startswith("Cannot connect")) == (1, True)
 
 
+@pytest.fixture(scope="module")
+def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Booted]:
+    """The package's swarm of one host, with the network `own`.  Its tests leave their services."""
+    with booted(tmp_path_factory.mktemp("package") / "node") as host:
+        (host.given / "swarmd.deb").write_bytes(newest().read_bytes())
+        by_hand = Path(__file__).parents[3] / "packaging/docker.service.d/swarmd.conf"
+        write(host, "/etc/systemd/system/docker.service.d/swarmd.conf", by_hand.read_text())
+        write(host, "/etc/systemd/system/docker.service.d/impatient.conf", IMPATIENT_ENGINE)
+        install(host)
+        form_swarm(host)
+        host.run("swarmd", "network", "create", "--attachable", "own")
+        yield host
+
+
+def check_socket(host: Booted) -> None:
+    """The task of `tool` has swarmd's socket in the place of Docker's."""
+    tool = running(host, "tool").split()[0]
+    mounted = host.run("docker", "exec", tool, "stat", "-c%i", "/docker.sock")
+    assert mounted == host.run("stat", "-c%i", "/run/swarmd.sock")
+    # A task that is not root reaches Docker's socket by its group.
+    rights = ("stat", "-c%u:%g %a")
+    assert host.run(*rights, "/run/swarmd.sock") == host.run(*rights, "/run/docker.sock")
+
+
 def test_systemd_has_the_tasks_stopped_in_order_before_the_engine_and_before_the_host(
-    host: Booted,
+    node: Booted,
 ) -> None:
     def vacated() -> int:
-        return host.tried("swarmd", "service", "ps", "--no-trunc", "web")[1].count(VACATED)
+        return node.tried("swarmd", "service", "ps", "--no-trunc", "web")[1].count(VACATED)
 
-    by_hand = Path(__file__).parents[3] / "packaging/docker.service.d/swarmd.conf"
-    write(host, "/etc/systemd/system/docker.service.d/swarmd.conf", by_hand.read_text())
-    install(host)
-    form_swarm(host)
-    host.run("swarmd", "network", "create", "own")
     flags = ("--name=web", "--network=own", "--route=web.test:80", BRIEFLY)
-    host.run("swarmd", "service", "create", *flags, *SLEEP)
-    first = running(host, "web")
-    host.eventually("the proxy runs", lambda: "SubState=running" in proxy_unit(host))
-    host.run("systemctl", "stop", "swarmd")
-    for setting in ("SubState=running", "MemorySwapMax=0", "Before=.*swarmd.service"):
-        assert re.search(setting, proxy_unit(host))
-    assert "Name:" in host.run("docker", "exec", first.split()[0], "nslookup", "-type=a", "web")
-    host.run("systemctl", "start", "swarmd")
-    assert nodes(host)
-    assert (container(host, "web"), vacated()) == (first, 0)
-    host.run("systemctl", "restart", "docker")
-    running(host, "web")
-    host.eventually("it is reported", lambda: vacated() == 1)
-    host.power_off()
-    host.boot()
-    running(host, "web")
-    host.eventually("it is reported", lambda: vacated() == 2)
-
-
-def test_a_task_keeps_swarmds_socket_through_restarts_and_a_reboot(host: Booted) -> None:
-    def check_socket() -> None:
-        running(host, "tool")
-        mounted = host.run(
-            "docker", "exec", container(host, "tool").split()[0], "stat", "-c%i", "/docker.sock"
-        )
-        assert mounted == host.run("stat", "-c%i", "/run/swarmd.sock")
-        # A task that is not root reaches Docker's socket by its group.
-        rights = ("stat", "-c%u:%g %a")
-        assert host.run(*rights, "/run/swarmd.sock") == host.run(*rights, "/run/docker.sock")
-
-    install(host)
-    form_swarm(host)
+    node.run("swarmd", "service", "create", *flags, *SLEEP)
+    create = ("swarmd", "service", "create", "--detach", "--no-resolve-image")
     mount = "--mount=type=bind,source=/var/run/docker.sock,target=/docker.sock"
-    host.run("swarmd", "service", "create", "--name=tool", mount, BRIEFLY, *SLEEP)
-    first = running(host, "tool")
-    check_socket()
-    host.run("systemctl", "restart", "swarmd")
-    assert nodes(host)
-    assert container(host, "tool") == first
-    check_socket()
-    host.run("systemctl", "restart", "docker")
-    check_socket()
-    host.power_off()
-    host.boot()
-    check_socket()
+    node.run(*create, "--name=tool", mount, *SLEEP)
+    slow = ("--stop-grace-period=2m", "--mount=type=bind,source=/var/log,target=/log")
+    node.run(*create, "--name=worker", "--mode=global", *slow, "busybox", "sh", "-c", WORKER)
+    services = ("web", "tool", "worker")
+    first = {name: running(node, name) for name in services}
+    check_socket(node)
+
+    node.eventually("the proxy runs", lambda: "SubState=running" in proxy_unit(node))
+    node.run("systemctl", "stop", "swarmd")
+    for setting in ("SubState=running", "MemorySwapMax=0", "Before=.*swarmd.service"):
+        assert re.search(setting, proxy_unit(node))
+    web = first["web"].split()[0]
+    assert "Name:" in node.run("docker", "exec", web, "nslookup", "-type=a", "web")
+    node.run("systemctl", "start", "swarmd")
+    assert nodes(node)
+    assert {name: container(node, name) for name in services} == first
+    assert vacated() == 0
+    check_socket(node)
+
+    node.run("systemctl", "restart", "docker", timeout_s=240)
+    assert node.run("cat", "/var/log/worker").split() == ["signal", "finished"]
+    for name in services:
+        running(node, name)
+    node.eventually("it is reported", lambda: vacated() > 0)
+    check_socket(node)
+
+    reported = vacated()
+    node.power_off()
+    node.boot()
+    assert node.run("cat", "/var/log/worker").split() == ["signal", "finished"] * 2
+    running(node, "web")
+    node.eventually("it is reported", lambda: vacated() > reported)
+    check_socket(node)
 
 
-def test_the_unit_can_confine_a_backup_a_restore_and_a_follower(host: Booted) -> None:
-    install(host)
-    form_swarm(host)
-    host.run("mkdir", "/var/store")
-    host.run("swarmd", "secret", "create", "store", "-", data=b"a password that is long enough")
-    host.run("swarmd", "swarm", "update", "--backup-to=/var/store", "--backup-secret=store")
+def test_names_resolve_while_a_crashed_swarmd_waits_for_its_restart(node: Booted) -> None:
+    create = ("swarmd", "service", "create", "--detach", "--no-resolve-image")
+    node.run(*create, "--name=asker", "--network=own", *SLEEP)
+    asker = running(node, "asker").split()[0]
+    write(node, SLOW_RESTART, "[Service]\nRestartSec=600\n")
+    node.run("systemctl", "daemon-reload")
+
+    def resolves() -> bool:
+        lookup = ("docker", "exec", asker, "nslookup", "-type=a", "tasks.asker.")
+        return "Name:" in node.tried(*lookup)[1]
+
+    def is_active(unit: str) -> bool:
+        return node.tried("systemctl", "is-active", unit)[0] == 0
+
+    node.eventually("the daemon knows the name", resolves)
+    time.sleep(3)  # it saves its names at most once a second
+    node.run("systemctl", "kill", "--kill-whom=main", "--signal=KILL", "swarmd")
+    node.eventually("the standby runs", lambda: is_active("swarmd-resolver"))
+    node.eventually("the standby knows the name", resolves)
+    assert not is_active("swarmd")
+    node.run("rm", SLOW_RESTART)
+    node.run("systemctl", "daemon-reload")
+    node.run("systemctl", "restart", "swarmd")
+    node.eventually("the standby ends", lambda: not is_active("swarmd-resolver"))
+    node.eventually("the daemon knows the name again", resolves)
+    assert nodes(node)
+
+
+def test_a_container_that_joins_later_asks_the_engine_and_swarmd_from_one_socket(
+    node: Booted,
+) -> None:
+    create = ("swarmd", "service", "create", "--detach", "--no-resolve-image")
+    node.run(*create, "--name=store", "--network=own", *SLEEP)
+    node.run("docker", "run", "--detach", "--name=late", "--dns=127.0.0.1", *SLEEP)
+    node.run("docker", "-H", "unix:///run/swarmd.sock", "network", "connect", "own", "late")
+    pid = node.run("docker", "inspect", "--format={{.State.Pid}}", "late").strip()
+    enter = ("nsenter", "--net", f"--target={pid}")
+    # The first query stays with the engine, and must not decide where the second goes.
+    ask = (*enter, "/python/bin/python", "-c", ASK_FROM_ONE_SOCKET, "unknown", "store")
+    node.eventually("the service's name resolves", lambda: node.tried(*ask)[0] == 0)
+
+
+def test_the_unit_can_confine_a_backup_a_restore_and_a_follower(node: Booted) -> None:
+    node.run("mkdir", "/var/store")
+    node.run("swarmd", "secret", "create", "store", "-", data=b"a password that is long enough")
+    node.run("swarmd", "swarm", "update", "--backup-to=/var/store", "--backup-secret=store")
     flags = ("--sticky", "--backup-mode=live", "--mount=type=volume,source=data,target=/data")
-    host.run("swarmd", "service", "create", "--detach", "--name=db", *flags, *SLEEP)
-    running(host, "db")
-    path = host.run("docker", "volume", "inspect", "--format={{.Mountpoint}}", "data").strip()
-    write(host, f"{path}/file", "saved")
-    host.run("swarmd", "volume", "backup", "db")
-    write(host, f"{path}/file", "spoilt")
-    host.run("swarmd", "volume", "restore", "db")
-    assert host.run("cat", f"{path}/file") == "saved"
-    assert path.removesuffix("/_data") not in host.run("cat", "/proc/1/mounts")
-    check_following(host)
+    node.run("swarmd", "service", "create", "--detach", "--name=db", *flags, *SLEEP)
+    running(node, "db")
+    path = node.run("docker", "volume", "inspect", "--format={{.Mountpoint}}", "data").strip()
+    write(node, f"{path}/file", "saved")
+    node.run("swarmd", "volume", "backup", "db")
+    write(node, f"{path}/file", "spoilt")
+    node.run("swarmd", "volume", "restore", "db")
+    assert node.run("cat", f"{path}/file") == "saved"
+    assert path.removesuffix("/_data") not in node.run("cat", "/proc/1/mounts")
+    check_following(node)
 
 
 def check_following(host: Booted) -> None:

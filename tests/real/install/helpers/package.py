@@ -1,4 +1,4 @@
-"""The helpers of `test_package` that other tests use too."""
+"""The package and its swarm on a single host with systemd."""
 
 import subprocess
 from pathlib import Path
