@@ -1,4 +1,8 @@
-"""A Docker swarm moves in, out and in again under a client that writes.  Docker's `inspect` judges."""
+"""A Docker swarm moves in, out and in again under a client that writes.  Docker's `inspect` judges.
+
+Its database is mirrored and moved before the hand-back.  The hand-back and the second take-over are
+killed on their way, and run again.
+"""
 
 import base64
 
@@ -25,6 +29,16 @@ CHANGED_BY_MOVE = (
 CHANGED_BY_RETURN = (
     _NAMED_VOLUMES,
     r"^service (shop_(db|archive|notes|shards|agent)|slow|idle)/(PreviousSpec|UpdateStatus)/",
+)
+#: The take-over's plan begins with these words.  A return to Docker prints its steps before them.
+PLAN = "These move"
+#: Killed at these steps, the take-over has stopped nothing, has stopped all, and has moved the swarm.
+MOVE_STEPS = ("Reading the secrets", "Forming the swarm", "Starting the tasks")
+RETURN_STEPS = (
+    "Stopping swarmd's tasks",
+    "Taking swarmd off the hosts",
+    "Starting Docker's swarm",
+    "Starting each task on the host with its data",
 )
 #: An empty table of iptables cannot be deleted by its programs.
 LIST_KERNEL = """nft list tables | grep -Ev ' (filter|nat|mangle|raw)$'
@@ -72,10 +86,36 @@ def check_refusals(swarm):
     assert swarm.manager.tried("test", "-e", "/usr/bin/swarmd")[0] == 1
 
 
-@pytest.mark.timeout(1800)
-@pytest.mark.parametrize(("suite", "managers"), [("bookworm", 1), ("trixie", 3)])
-def test_a_swarm_moves_in_out_and_in_again(tmp_path, suite, managers):
-    with run_docker_swarm(tmp_path, suite, managers) as swarm:
+def locate_db(swarm):
+    (place,) = swarm.run_in_tasks("shop_db", "true")
+    return place.split()[0]
+
+
+def mirror_and_move_db(swarm):
+    """Return its new host.  The data is in a pool there, and the former host has an old copy."""
+    swarm.docker("node", "update", "--availability=active", "h3")
+    swarm.swarmd("protect", "shop_db", "--yes", "--pool-size=2G")
+    target = "h2" if locate_db(swarm) == "h1" else "h1"
+    swarm.swarmd("volume", "move", "shop_db", target)
+    swarm.await_rows()
+    assert locate_db(swarm) == target
+    return target
+
+
+def hand_back(swarm, home):
+    swarm.docker("config", "create", "later", "/etc/hostname")
+    plan = swarm.swarmd(*HAND_BACK, "--dry-run")
+    assert "added: config later" in plan
+    assert f"shop_db starts on {home}." in plan
+    for step in RETURN_STEPS:
+        swarm.kill_at(step, *HAND_BACK)
+    swarm.swarmd(*HAND_BACK)
+    assert not swarm.is_swarmd()
+
+
+@pytest.mark.timeout(2400)
+def test_a_swarm_moves_in_out_and_in_again(tmp_path):
+    with run_docker_swarm(tmp_path, "trixie", managers=3) as swarm:
         hosts = swarm.site.hosts
         swarm.docker("node", "update", "--availability=pause", "h3")
         before = swarm.inspect()
@@ -90,20 +130,23 @@ def test_a_swarm_moves_in_out_and_in_again(tmp_path, suite, managers):
         check_data(swarm, slots)
         check_secrecy(swarm)
 
-        swarm.docker("config", "create", "later", "/etc/hostname")
-        assert "added: config later" in swarm.swarmd(*HAND_BACK)
-        assert not swarm.is_swarmd()
+        home = mirror_and_move_db(swarm)
+        hand_back(swarm, home)
         assert list_differences(before, swarm.inspect(), CHANGED_BY_RETURN) == {}
         check_data(swarm, slots)
+        assert locate_db(swarm) == home
         task_id = swarm.docker("service", "ps", "-qf", "desired-state=running", "shop_db").strip()
         assert "Node.ID==" in swarm.docker("inspect", task_id), "it has outlasted its constraint"
         for host, kernel in zip(hosts, kernels, strict=True):
             assert read_kernel(host) - kernel == set()
 
+        for step in MOVE_STEPS:
+            swarm.kill_at(step, *swarm.take_over, "--yes", after=PLAN)
         swarm.swarmd(*swarm.take_over, "--yes")
         assert list_differences(before, swarm.inspect(), CHANGED_BY_MOVE + CHANGED_BY_RETURN) == {}
         swarm.docker("node", "update", "--availability=active", "h3")
         swarm.deploy("shop")
         swarm.replace_tasks("shop_db", "shop_archive", "shop_notes", "shop_shards", "shop_agent")
         check_data(swarm, slots)
+        assert locate_db(swarm) == home
         assert swarm.inspect()["service shop_db"]["Spec"]["Labels"]["swarmd.sticky"] == "yes"
