@@ -147,33 +147,6 @@ def wordpress() -> Image:
     )
 
 
-@functools.cache
-def redis() -> Image:
-    """As Redis 8's, it saves into /data and declares no volume."""
-    recipe = debian.Recipe("redis", ("redis-server",), "redis-.*", _arrange_redis)
-    command = ["redis-server", "--protected-mode", "no"]
-    return _make_base(recipe, "redis", 999).derived(
-        {}, Entrypoint=[], Cmd=command, User="redis", WorkingDir="/data"
-    )
-
-
-@functools.cache
-def nginx() -> Image:
-    """The server, for a configuration at /etc/nginx/nginx.conf."""
-    recipe = debian.Recipe("nginx", ("nginx",), "nginx(-common)?", _arrange_nginx)
-    command = ["nginx", "-g", "daemon off; user nginx;"]
-    return _make_base(recipe, "nginx", 101).derived({}, Entrypoint=[], Cmd=command)
-
-
-def _arrange_redis(root: Path) -> None:
-    (root / "data").mkdir()
-    os.chown(root / "data", 999, 999)
-
-
-def _arrange_nginx(root: Path) -> None:
-    (root / "run").mkdir(exist_ok=True)
-
-
 def _make_base(recipe: debian.Recipe, user: str, user_id: int) -> Image:
     return Image((Layer.of_tar(busybox_tar()), debian.layer(recipe)), {}).derived(
         {
