@@ -32,7 +32,7 @@ TESTED: Mapping[str, str] = {
     "Let another manager lead": "test_operations.py::test_the_lead_changes_hands_and_no_write_is_refused",
     "Lost managers are replaced": "test_succession.py::test_a_worker_on_standby_takes_the_place_of_a_lost_manager",
     "Restart an engine or a host": "test_package.py::test_systemd_has_the_tasks_stopped_in_order_before_the_engine_and_before_the_host",
-    "Update the host's packages": "test_debian12.py::test_no_request_fails_in_updates_and_no_task_is_hurried_in_a_shutdown",
+    "Update the host's packages": "test_debian13.py::test_no_order_is_lost_in_an_upgrade_updates_reboots_and_a_retirement",
     "Upgrade": "test_upgrade.py::test_no_request_is_lost_in_an_upgrade_with_a_step_back",
     "A clock is wrong": "test_timekeeper.py::test_a_reset_corrects_all_that_was_stored_while_the_time_was_ahead",
     "A host gets another address": "test_addresses.py::test_nodes_that_get_another_address_are_found_there_in_every_role",

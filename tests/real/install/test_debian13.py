@@ -102,18 +102,36 @@ def upgrade(site, load):
     assert said.count(f"runs swarmd {__version__}") == 3
     assert [host.run(*tasks) for host in site.hosts] == containers
     assert_no_order_failed(site, load)
+    older = f"--package=/given/{released().name}"
+    assert "the package is the older" in site.swarmd("node", "upgrade", older, "h2", status=1)
+
+
+def restart_networkd(site):
+    """It deletes the routing rules that it takes for another program's."""
+    for host in set(site.hosts) - {site.await_holder()}:
+        rules = host.run("ip", "rule")
+        host.run("systemctl", "restart", "systemd-networkd")
+        host.run("/lib/systemd/systemd-networkd-wait-online", "--interface=host0")
+        assert host.run("ip", "rule") == rules
+        assert not [line for line in host.read_journal("--since=-10s") if "repaired" in line]
 
 
 def reboot_each_host(site, load):
     """Only orders for which the database is away may fail."""
-    for host in site.hosts:
-        has_database = host is find_database(site)
-        since = load.mark()
-        host.reboot()
-        await_health(site)
-        await_orders(site, load)
-        if not has_database:
-            assert_no_order_failed(site, load, since)
+    home = find_database(site)
+    by_command, by_hand = (host for host in site.hosts if host is not home)
+    since = load.mark()
+    site.swarmd("node", "reboot", by_command.name)
+    assert site.swarmd("node", "ls", "--format={{.Availability}}").split() == ["Active"] * 3
+    await_health(site)
+    by_hand.reboot()
+    await_health(site)
+    assert_no_order_failed(site, load, since)
+
+    home.reboot()
+    await_health(site)
+    await_orders(site, load)
+    assert find_database(site) is not home, "the shutdown moves it to its mirror"
 
 
 def retire(site, host):
@@ -122,7 +140,7 @@ def retire(site, host):
     for number, command in runbook.commands("Take swarmd off a host"):
         if command.startswith("swarmd "):  # the others are for hosts without the package
             hosts[number].run("sh", "-c", command.replace("host2", host.name), timeout_s=300)
-    host.apt("purge", "swarmd")
+    assert "the pool /var/lib/docker/volumes-pool.img" in host.apt("purge", "swarmd")
     host.eventually("its helpers have ended", lambda: not host.list_helpers())
 
 
@@ -145,6 +163,7 @@ def test_no_order_is_lost_in_an_upgrade_updates_reboots_and_a_retirement(tmp_pat
         load.street = office
         with load.running():
             site.update_programs("libssl3t64", "haproxy", "keepalived")
+            restart_networkd(site)
             assert_no_order_failed(site, load)
             reboot_each_host(site, load)
             retire(site, find_database(site))

@@ -68,7 +68,6 @@ def boot_cloud(folder: Path, client: Path, count: int) -> Iterator[Outside]:
     """The last host has the package of `make package`, and the others are bare."""
     with boot_hosts(folder, count) as outside:
         outside.python = str(client / "bin/python")
-        shutil.rmtree(folder / "swarmd-1.dist-info")  # this command has no checkout
         for host, public, link in zip(outside.hosts, PUBLIC, LINKS, strict=False):
             shutil.copytree(MIRRORS, host.given / "mirrors")
             host.run("sh", "-ec", CLOUD_IMAGE)
@@ -142,9 +141,10 @@ def test_a_wheel_is_enough_for_https_and_backups(client: Path, tmp_path: Path) -
 
         first, second = outside.hosts
         later(second, tmp_path)
-        containers = first.run("docker", "ps", "-q")
+        tasks = ("docker", "ps", "--quiet", "--filter=label=com.docker.swarm.task")
+        containers = first.run(*tasks)
         outside.swarmd(*UPGRADE, f"--package={second.given}/later.deb")
-        assert first.run("docker", "ps", "-q") == containers
+        assert first.run(*tasks) == containers
         await_pages(outside)
         assert not {"bin", "lib"} & set(first.run("ls", "/usr/lib/swarmd").split())
 

@@ -1,7 +1,6 @@
-"""The helpers of `test_hosts` that other tests use too."""
+"""Hosts with sshd, and one outside on which the command of this machine runs."""
 
 import contextlib
-import json
 import os
 import re
 import shutil
@@ -26,7 +25,7 @@ SSHD = (
 
 
 class Outside:
-    """The fourth host: it has an engine, a link to each host, and a user whose ssh knows them."""
+    """The administrator's host: it has an engine, a link to each host, and a user whose ssh knows them."""
 
     def __init__(self, folder: Path, switch: int, own: Booted, hosts: list[Booted]) -> None:
         self.own = own
@@ -45,15 +44,6 @@ class Outside:
         options = f"-F none -i {folder}/user -oUserKnownHostsFile={folder}/known -oBatchMode=yes"
         (folder / "ssh").write_text(f'#!/bin/sh\nexec {shutil.which("ssh")} {options} "$@"\n')
         (folder / "ssh").chmod(0o755)
-        # As pip records it: the command was installed from this checkout.
-        self.dist = folder / "checkout/dist"
-        for made in (self.dist, folder / "checkout/tools", folder / "swarmd-1.dist-info"):
-            made.mkdir(parents=True)
-        (folder / "checkout/tools/package").touch()
-        recorded = json.dumps({"url": self.dist.parent.as_uri()})
-        (folder / "swarmd-1.dist-info/direct_url.json").write_text(recorded)
-        # Python 3.15 passes over a distribution without this file.
-        (folder / "swarmd-1.dist-info/METADATA").write_text("Name: swarmd\nVersion: 1\n")
         for number, host in enumerate(hosts):
             shutil.copytree(ROOT, host.given / "sshd", symlinks=True)
             for name in ("host", "user.pub"):
@@ -68,7 +58,6 @@ class Outside:
         link = LINKS[number]
         own = f"to{number}"
         host.plug(self._switch, ADDRESSES[number])
-        self.own.tried("ip", "link", "del", own)
         sh(*self._enter, *f"ip link add {own} type veth peer name ssh0 netns {host.init()}".split())
         self.own.run("sh", "-ec", f"ip addr add {link}.1/24 dev {own}; ip link set {own} up")
         host.run("sh", "-ec", f"ip addr add {link}.2/24 dev ssh0; ip link set ssh0 up; {SSHD}")
@@ -76,19 +65,8 @@ class Outside:
         host.run("ip", "route", "add", "default", "via", f"{link}.1")
         host.eventually("sshd listens", lambda: ":22 " in host.run("ss", "-ltn"))
 
-    def await_off(self, number: int) -> None:
-        """Returns when a host has shut down for its reboot."""
-        host = self.hosts[number]
-        host.eventually("the host is off", host.is_off)
-
-    def boot(self, number: int) -> None:
-        """The second half of a reboot, which these hosts do not do by themselves."""
-        self.hosts[number].fail()
-        self.hosts[number].boot()
-        self._plug(number)
-
     @contextlib.contextmanager
-    def started(self, *args: str) -> Iterator["subprocess.Popen[str]"]:
+    def _started(self, *args: str) -> Iterator["subprocess.Popen[str]"]:
         """Swarmd there, until the block ends.  It sees no daemon of this machine."""
         hide = 'mount -t tmpfs tmpfs /run; mount -t tmpfs tmpfs /var/lib; exec "$@"'
         enter = (*self._enter, "unshare", "--mount", "sh", "-ec", hide, "sh")
@@ -111,7 +89,7 @@ class Outside:
 
     def swarmd(self, *args: str, status: int = 0) -> str:
         """All that a command printed, except which manager it used."""
-        with self.started(*args) as process:
+        with self._started(*args) as process:
             said = process.communicate()[0]
         print(f"$ swarmd {' '.join(args)}\n{said}")  # noqa: T201 - for a failure
         assert process.returncode == status
