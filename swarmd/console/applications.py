@@ -18,7 +18,7 @@ from swarmd.console._repository import NewRepository
 from swarmd.console.access import require
 from swarmd.console.client import Client, HttpError, Json
 from swarmd.console.stacks import DEPLOY_TIMEOUT_S, PLANNER_TIMEOUT_S, StackChange, run_planner
-from swarmd.deploy.sources import DeployedProject
+from swarmd.deploy.sources import DeployedProject, decode_files, decode_project
 from swarmd.model.deployment.files import StackFile
 from swarmd.model.deployment.project import Source
 from swarmd.model.deployment.stack import AtomicState
@@ -83,7 +83,7 @@ def _link_repository(url: str) -> str:
 
 async def _fetch(client: Client, stack: str) -> DeployedProject:
     project = await client.get(f"/swarmd/stacks/{stack}/project", {"files": "1"})
-    return msgspec.convert(project, DeployedProject)
+    return decode_project(project)
 
 
 async def describe_source(client: Client, stack: str) -> Json:
@@ -112,7 +112,7 @@ async def load_files(client: Client, stack: str) -> Json:
 async def load_revision_files(client: Client, stack: str, number: str) -> Json:
     """The files that a revision has deployed, with their variables if the leader tells them."""
     revision = await client.get(f"/swarmd/stacks/{stack}/revisions/{number}", {"inputs": "1"})
-    return _describe_files(msgspec.convert(revision["Files"], tuple[StackFile, ...]))
+    return _describe_files(decode_files(revision["Files"]))
 
 
 async def _find_failed_revision(client: Client, stack: str) -> int | None:

@@ -28,7 +28,7 @@ from swarmd.deploy.protect import apply_protection, end_protection, plan_protect
 from swarmd.deploy.remove import name_of, remove_all
 from swarmd.deploy.request import PULL_IF_ALLOWED, Request
 from swarmd.deploy.revision import DeploymentClient, fetch_progress, terms_of
-from swarmd.deploy.sources import DeployedProject
+from swarmd.deploy.sources import DeployedProject, decode_project
 from swarmd.deploy.stored import Edit, load_stored, plan_stored
 from swarmd.deploy.wording import FileNames, word_differences, word_plan
 from swarmd.errors import BadRequestError, PreconditionError
@@ -86,7 +86,7 @@ def run(client: Client, job: Json) -> Json:
 
 def _fetch_project(client: Client, stack: str) -> DeployedProject:
     project = client.get(path("swarmd", "stacks", stack, "project"), {"files": "1"})
-    return msgspec.convert(project, DeployedProject)
+    return decode_project(project)
 
 
 def _list_members(client: Client, stack: str, kind: str) -> list[Json]:

@@ -18,7 +18,7 @@ from swarmd.compose.project.data import Swarm
 from swarmd.deploy import answers
 from swarmd.deploy.login_headers import Logins
 from swarmd.deploy.long_calls import post_with_retry
-from swarmd.deploy.sources import DeployedProject
+from swarmd.deploy.sources import DeployedProject, decode_project
 from swarmd.model.deployment.rollout import PullPolicy
 from swarmd.model.names import NAMESPACE_LABEL, match_stack
 from swarmd.model.settings import is_one_off
@@ -119,7 +119,7 @@ class ClientFacts:
 def fetch_project(client: Client, stack: str) -> DeployedProject:
     """Fetch what the leader knows of a project.  Docker knows nothing."""
     found = client.find(path("swarmd", "stacks", stack, "project"))
-    return msgspec.convert(found or {}, DeployedProject)
+    return decode_project(found or {})
 
 
 def stack_services(client: Client, stack: str) -> list[api.Service]:

@@ -10,6 +10,7 @@ from collections.abc import Iterable, Mapping, Sequence
 
 import msgspec
 
+from swarmd.migrations.env_files import drop_byte_order_marks
 from swarmd.model.deployment.branch import BranchSpec
 from swarmd.model.deployment.files import ProjectInputs, StackFile
 from swarmd.model.deployment.project import Source
@@ -75,6 +76,17 @@ class DeployedProject(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"
                 return False  # nothing is deployed yet, so the user is correcting the address
             return _identify(self.branch) != _identify(branch)
         return self.source not in (Source.FILES, source)
+
+
+def decode_project(answer: Mapping[str, object]) -> DeployedProject:
+    """Decode the leader's answer about a project."""
+    project = msgspec.convert(answer, DeployedProject)
+    return msgspec.structs.replace(project, files=decode_files(answer.get("Files", ())))
+
+
+def decode_files(answer: object) -> tuple[StackFile, ...]:
+    """Decode the stored files of a project, or of one of its revisions."""
+    return tuple(map(drop_byte_order_marks, msgspec.convert(answer, tuple[StackFile, ...])))
 
 
 def _identify(branch: BranchSpec) -> tuple[str, str, bool]:

@@ -63,7 +63,7 @@ class _StoredProject(Project):
             self.files.get(path),
         ):
             if text is not None:
-                return text.removeprefix("\ufeff")  # versions before 0.7 stored the mark
+                return text
         raise FileNotFoundError(errno.ENOENT, os.strerror(errno.ENOENT), relative)
 
     def read_payload(self, _path: str, _kind: str, /) -> bytes:

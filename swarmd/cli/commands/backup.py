@@ -30,8 +30,6 @@ _FILE_HELP = "Read the passphrase from the first line of this file"
 _ADDRESS_HELP = 'format: "<ip|interface>[:port]"'
 #: The passphrase is all that protects a backup once it has left the host.
 _MIN_PASSPHRASE_LENGTH = 12
-#: The byte order mark, which editors on Windows put invisibly at the start of a file.
-_BYTE_ORDER_MARK = "\ufeff"
 
 
 @command("backup")
@@ -178,24 +176,15 @@ def _rotate_root(client: Client, restore_command: str) -> None:
 
 def read_backup(file: Path, passphrase_file: str) -> bytes:
     """Return the decrypted state in a backup file.  Raises InvalidArgumentError or OSError."""
+    from swarmd.migrations.backup_passphrase import unseal_backup  # noqa: PLC0415 - slow to import
     from swarmd.wire.backup import check  # noqa: PLC0415 - keeps `--help` fast
 
     sealed = file.read_bytes()
     try:
         check(sealed)
-        return _decrypt(sealed, _read_passphrase(passphrase_file, is_new=False))
+        return unseal_backup(sealed, _read_passphrase(passphrase_file, is_new=False))
     except InvalidArgumentError as error:
         raise InvalidArgumentError(f"{file}: {error}") from error
-
-
-def _decrypt(sealed: bytes, passphrase: str) -> bytes:
-    from swarmd.wire.backup import unseal  # noqa: PLC0415 - keeps `--help` fast
-
-    try:
-        return unseal(sealed, passphrase)
-    except InvalidArgumentError:
-        # Version 0.2 treated a file's byte order mark as part of the passphrase.
-        return unseal(sealed, _BYTE_ORDER_MARK + passphrase)
 
 
 def _format_backup_time(state: "State") -> str:
