@@ -53,14 +53,13 @@ from swarmd.errors import EngineError, PreconditionError, SwarmError, Unavailabl
 from swarmd.lib.tasks import expire
 from swarmd.model.ids import TaskID
 from swarmd.model.spec import ServiceSpec
-from swarmd.model.storage.moved_volumes import describe_moved_volume, is_nested
 from swarmd.model.storage.operation import INCOMING_INFIX, OPERATION_LABEL, describe_incoming_mount
 from swarmd.model.storage.stamps import WAITING_FOR_DATA, ExpectedCopy
 from swarmd.model.storage.volumes import clean_paths
 from swarmd.model.storage.writers import describe_wait
 from swarmd.model.storage.written import (
-    find_new_path,
     has_place,
+    select_inherited,
     with_undeclared_volume,
 )
 from swarmd.model.task import Task
@@ -441,19 +440,14 @@ class Executor:
         if image is None:
             raise EngineError(404, f"No such image: {reference}")
         declared = clean_paths(image.volumes)
-        inherited_paths = {mount.target for mount in task.image_volumes}
-        empty_paths = [path for path in declared if path not in inherited_paths]
-        kept = []
-        for mount in task.image_volumes:
-            if has_place(spec, declared, mount):
-                kept.append(mount)
-            elif not await self._engine.inspect_volume(mount.volume):
-                continue  # a user has deleted it
-            elif is_nested(mount.target, mount.other_targets, declared):
-                kept.append(mount)
-            elif path := find_new_path(spec, empty_paths, mount):
-                raise PreconditionError(describe_moved_volume(mount.volume, mount.target, path))
-        return msgspec.structs.replace(task, image_volumes=tuple(kept))
+        deleted = [
+            mount
+            for mount in task.image_volumes
+            if not has_place(spec, declared, mount)
+            if not await self._engine.inspect_volume(mount.volume)
+        ]
+        kept = select_inherited(spec, declared, task.image_volumes, deleted)
+        return msgspec.structs.replace(task, image_volumes=kept)
 
     async def _resolve_image(self, action: Create) -> str:
         """Return the name or id of the version's image, or "" if its local image is gone."""

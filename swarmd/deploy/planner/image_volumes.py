@@ -39,7 +39,7 @@ from swarmd.model.deployment.project import COMPOSE, read_adopted_paths
 from swarmd.model.features import LEVEL_0_7
 from swarmd.model.names import BUILT, is_image, tagged_image
 from swarmd.model.settings import is_sticky
-from swarmd.model.storage.moved_volumes import describe_moved_volume, is_nested
+from swarmd.model.storage.moved_volumes import FormerVolume, decide_fates
 from swarmd.model.storage.operation import INCOMING_INFIX, KEPT_SUFFIX
 from swarmd.model.storage.undeclared import UNDECLARED_DATA, has_undeclared_data
 from swarmd.model.storage.volumes import (
@@ -208,35 +208,39 @@ class VolumePlanner:
             earlier = self._earlier_specs[name]
             volumes = find_kept(self._stack, earlier)
             mounted = list_mounted_paths(spec)
-            left_paths = sorted(volumes.keys() - mounted - set(kept[name]))
             empty_paths = [
                 path
                 for path in sorted(set(kept[name]) - mounted - volumes.keys())
                 if not self._swarm.copies(expand_slot(make_source(self._stack, spec, path), 1))
             ]
             short_name = self._format_names([name])
-            if empty_paths and left_paths:
-                volume = expand_slot(volumes[left_paths[0]], 1)
-                cause = describe_moved_volume(volume, left_paths[0], empty_paths[0])
-                raise PreconditionError(f"{short_name} cannot start: {cause}")
+            # The nested volumes are among the kept ones by now.
+            fates = decide_fates(
+                [FormerVolume(expand_slot(volumes[path], 1), path) for path in sorted(volumes)],
+                expected_paths={*mounted, *kept[name]},
+                empty_paths=empty_paths,
+            )
+            if fates.refusal:
+                raise PreconditionError(f"{short_name} cannot start: {fates.refusal}")
             if empty_paths and name not in self._swarm.services and is_overlapping_replica(earlier):
                 raise PreconditionError(
                     f"{short_name} would start without its anonymous volume at {empty_paths[0]}: run "
                     "`swarmd up` once with its former `order` and canary, and change those afterwards"
                 )
 
-    def _list_nested_paths(self, name: str, spec: api.ServiceSpec) -> set[str]:
+    def _list_nested_paths(self, name: str, spec: api.ServiceSpec) -> Collection[str]:
         """Return the service's named paths inside a mount at which its image now has a `VOLUME`."""
         earlier = self._earlier_specs.get(name)
         if earlier is None:
-            return set()
-        declared = list_mounted_paths(spec).intersection(self._declared.get(name, ()))
-        return {
-            path
+            return ()
+        mounted = list_mounted_paths(spec)
+        still_mounted = mounted & list_mounted_paths(earlier)
+        volumes = [
+            FormerVolume(expand_slot(source, 1), path, still_mounted)
             for path, source in find_kept(self._stack, earlier).items()
-            if path not in list_mounted_paths(spec) and self._swarm.copies(expand_slot(source, 1))
-            if is_nested(path, list_mounted_paths(earlier), declared)
-        }
+            if path not in mounted and self._swarm.copies(expand_slot(source, 1))
+        ]
+        return decide_fates(volumes, declared_paths=self._declared.get(name, ())).kept_paths
 
     def _list_bindable(self, specs: compose.StackSpecs) -> set[str]:
         """Return the services whose anonymous volumes the leader is able to keep.

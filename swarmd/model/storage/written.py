@@ -10,11 +10,13 @@ from collections.abc import Collection, Iterable, Sequence
 
 from msgspec.structs import replace
 
+from swarmd.errors import PreconditionError
 from swarmd.model.containers.container_options import options_of
 from swarmd.model.deployment.project import is_compose
 from swarmd.model.settings import CANARY, STICKY, is_one_off
 from swarmd.model.spec import ModeKind, Mount, ServiceSpec, UpdateOrder
 from swarmd.model.storage.databases import is_cache
+from swarmd.model.storage.moved_volumes import FormerVolume, decide_fates
 from swarmd.model.storage.undeclared import UNDECLARED_DATA, has_undeclared_data
 from swarmd.model.storage.volumes import clean_paths
 from swarmd.model.storage.writers import is_within
@@ -106,11 +108,33 @@ def has_place(spec: ServiceSpec, declared: Collection[str], mount: WrittenMount)
     return mount.target in declared or find_mount(spec, mount.target) is not None
 
 
-def find_new_path(spec: ServiceSpec, declared: Collection[str], mount: WrittenMount) -> str:
-    """Return a `VOLUME` for data that the mount's writer lacked, and that the spec omits, or ""."""
-    paths = (path for path in declared if path not in mount.other_targets)
-    unasked = (path for path in paths if not find_mount(spec, path))
-    return min((path for path in unasked if keeps_anonymous_volume(spec, path)), default="")
+def select_inherited(
+    spec: ServiceSpec,
+    declared: Collection[str],
+    inherited: Sequence[WrittenMount],
+    deleted: Collection[WrittenMount],
+) -> tuple[WrittenMount, ...]:
+    """Return the inherited volumes that a task mounts, with an image that has these `VOLUME` paths.
+
+    `deleted` are those without a place that no longer exist.  Raises PreconditionError if the image
+    keeps its data at another path than before.
+    """
+    inherited_paths = {mount.target for mount in inherited}
+    mounts = [mount for mount in inherited if mount not in deleted]
+    fates = decide_fates(
+        [FormerVolume(mount.volume, mount.target, mount.other_targets) for mount in mounts],
+        expected_paths={mount.target for mount in mounts if has_place(spec, declared, mount)},
+        declared_paths=declared,
+        empty_paths=[
+            path
+            for path in declared
+            if path not in inherited_paths and not find_mount(spec, path)
+            if keeps_anonymous_volume(spec, path)
+        ],
+    )
+    if fates.refusal:
+        raise PreconditionError(fates.refusal)
+    return tuple(mount for mount in mounts if mount.target in fates.kept_paths)
 
 
 def select_valid(reported: Iterable[WrittenMount]) -> tuple[WrittenMount, ...]:
