@@ -220,7 +220,9 @@ def update(ctx: click.Context, session: Session, args: list[str], /, **flags: An
         repository = {"Location": labels[BACKUP_TO], "SecretName": labels.get(BACKUP_SECRET, "")}
         client.post("/swarmd/backups/repository", repository)
     client.post("/swarm/update", spec, {"version": str(swarm["Version"]["Index"])})
-    click.echo("Swarm updated.")
+    awaits_encryption = "encrypt_data" in given_names(ctx) and labels.get(ENCRYPT_DATA) == "yes"
+    if not awaits_encryption:
+        click.echo("Swarm updated.")
     _warn_of_trust(client, flags["trusted_proxies"])
     if flags["api_listen"] and not client.host.startswith("https://"):
         pause(_API_BIND_WAIT_S)
@@ -230,8 +232,10 @@ def update(ctx: click.Context, session: Session, args: list[str], /, **flags: An
     was_locking = (swarm["Spec"].get("EncryptionConfig") or {}).get("AutoLockManagers")
     if flags["autolock"] and not was_locking:
         show_unlock_key(client)
-    if "encrypt_data" in given_names(ctx) and labels.get(ENCRYPT_DATA) == "yes":
+    # This comes last, so that a wait that fails keeps no unlock key from being shown.
+    if awaits_encryption:
         await_encryption(client)
+        click.echo("Swarm updated.")
 
 
 def _warn_of_trust(client: Client, values: Sequence[str]) -> None:

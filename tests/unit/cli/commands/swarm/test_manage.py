@@ -140,7 +140,8 @@ def test_settings_that_docker_has_not_are_labels_of_the_swarm(cli: Cli) -> None:
     swarm = {"Version": {"Index": 5}, "Spec": {"Name": "default", "Labels": {"a": "b"}}}
     cli.answers({"GET /swarm": swarm, "POST /swarm/update": {}, "GET /swarmd/problems": []})
     cli.answers({"GET /swarmd/versions": {"FeatureLevel": 12}})
-    cli("swarm", "update", "--managers", "3", "--manager-grace", "90s", "--encrypt-data")
+    ran = cli("swarm", "update", "--managers", "3", "--manager-grace", "90s", "--encrypt-data")
+    assert ran.out == "Swarm updated.\n"
     labels = {"a": "b", "swarmd.managers": "3", "swarmd.manager-grace": "1m30s"}
     labels["swarmd.encrypt-data"] = "yes"
     assert cli.canned.bodies("POST /swarm/update") == [{"Name": "default", "Labels": labels}]
@@ -158,7 +159,7 @@ def test_encrypt_data_fails_while_traffic_stays_plain(cli, monkeypatch, level, p
     cli.answers({"GET /swarm": swarm, "POST /swarm/update": {}, "GET /swarmd/problems": problems})
     cli.answers({"GET /swarmd/versions": {"FeatureLevel": level}})
     ran = cli("swarm", "update", "--encrypt-data")
-    assert (ran.code, remedy in ran.err) == (1, True)
+    assert (ran.code, ran.out, remedy in ran.err) == (1, "", True)
     assert cli("swarm", "update", "--encrypt-data=false").code == 0
 
 
