@@ -32,8 +32,24 @@ def get_enforced(cluster: Cluster | None) -> Encryption:
 
 def list_living(view: View) -> list[Node]:
     """Return the nodes that are not down, and whose address is known."""
-    nodes = view.nodes().values()
-    return [node for node in nodes if node.status.state is not NodeState.DOWN and node.data_path]
+    return list(filter(_is_living, view.nodes().values()))
+
+
+def _is_living(node: Node) -> bool:
+    return node.status.state is not NodeState.DOWN and bool(node.data_path)
+
+
+def is_paired(view: View, encryption: Encryption, node: Node) -> bool:
+    """Whether `list_paired` has this node.  The search ends at its first partner."""
+    if encryption is Encryption.NONE or not _is_living(node):
+        return False
+    needs_public_partner = encryption is Encryption.PUBLIC and is_private(node.data_path)
+    others = view.nodes_marked(PUBLIC) if needs_public_partner else view.nodes().values()
+    return any(
+        encryption.covers(node.data_path, other.data_path)
+        for other in others
+        if other.id != node.id and _is_living(other)
+    )
 
 
 def list_paired(view: View, encryption: Encryption) -> list[Node]:

@@ -18,7 +18,7 @@ from swarmd.model.node import Node
 from swarmd.model.service import Service
 from swarmd.model.settings import is_sticky
 from swarmd.model.spec import Placement, ServiceSpec
-from swarmd.store.encryption import get_encryption, list_paired
+from swarmd.store.encryption import get_encryption, is_paired
 from swarmd.store.homes import homes_of
 from swarmd.store.view import PortKey, View
 from swarmd.store.volume_records import make_home_label
@@ -84,7 +84,7 @@ def has_tunnel(view: View, node: Node) -> bool:
     networks = (view.network(address.network_id) for address in node.addresses)
     if any(network and network.spec.is_encrypted for network in networks):
         return True
-    return node in list_paired(view, get_encryption(view.cluster))
+    return is_paired(view, get_encryption(view.cluster), node)
 
 
 def _has_platform(spec: ServiceSpec, node: Node) -> bool:

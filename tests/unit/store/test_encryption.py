@@ -21,6 +21,7 @@ from swarmd.store.encryption import (
     enforce_encryption,
     get_encryption,
     get_enforced,
+    is_paired,
     list_living,
     list_paired,
 )
@@ -149,6 +150,9 @@ def test_pairs_are_enforced_only_with_their_proof_and_are_reported_until_then(ev
         pairs = permutations(list_living(view), 2)
         paired = {a.id for a, b in pairs if wanted.covers(a.data_path, b.data_path)}
         assert {node.id for node in list_paired(view, wanted)} == paired
+        assert {
+            node.id for node in view.nodes().values() if is_paired(view, wanted, node)
+        } == paired
         before = get_enforced(view.cluster)
         if settle(swarm) > before:
             reports = {view.node(name).description.encryption_switch for name in paired}
