@@ -191,8 +191,6 @@ class Client:
 
     #: sent with every request
     own_headers: Mapping[str, str] = {}
-    #: Whether `call` refuses a daemon before 0.6.0; see `check_version`.
-    checks_version = True
 
     def __init__(self, host: str, patience_s: float | None = None) -> None:
         self.host = host
@@ -255,7 +253,7 @@ class Client:
     def _check_request(self, method: str, path: str, body: object) -> None:
         """Raise PreconditionError if the daemon may misread the request, or lack a part of its answer."""
         is_plain_read = method in ("GET", "HEAD") and not path.startswith("/swarmd/")
-        if is_plain_read or path in _WAY_UP_PATHS or not self.checks_version:
+        if is_plain_read or path in _WAY_UP_PATHS:
             return
         self.check_version()
         if _is_docker_by_host.get(self.host) and isinstance(body, dict):
@@ -392,6 +390,13 @@ class Client:
 
         A subclass may wait here, and raise OSError to time out earlier than the socket.
         """
+
+
+class UncheckedClient(Client):
+    """Sends each request without `check_version`, and so without asking which daemon answers."""
+
+    def _check_request(self, method: str, path: str, body: object) -> None:
+        pass
 
 
 def path(*parts: str) -> str:

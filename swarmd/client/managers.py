@@ -15,7 +15,16 @@ from collections.abc import Callable
 
 from swarmd.client import manager_choice as choice
 from swarmd.client import remembered, ssh
-from swarmd.client.http import ApiError, Client, Json, Request, Response, SwarmHost, path
+from swarmd.client.http import (
+    ApiError,
+    Client,
+    Json,
+    Request,
+    Response,
+    SwarmHost,
+    UncheckedClient,
+    path,
+)
 from swarmd.client.manager_choice import Record, Usability, Verdict
 from swarmd.client.polling import Deadline, is_outage
 from swarmd.errors import ErrorCode, PreconditionError, StateError, SwarmError, UnavailableError
@@ -48,10 +57,11 @@ def open_swarm(
     return host
 
 
-class _TunnelClient(Client):
-    """A client of one host.  With `is_alive`, it waits for an answer only while that is true."""
+class _TunnelClient(UncheckedClient):
+    """A client of one host, for requests that the client of the whole swarm has checked.
 
-    checks_version = False  # the client of the whole swarm does
+    With `is_alive`, it waits for an answer only while that is true.
+    """
 
     def __init__(
         self,

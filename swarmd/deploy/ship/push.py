@@ -12,7 +12,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import IO
 
 from swarmd.client.background import run_in_background
-from swarmd.client.http import ApiError, Client, filters
+from swarmd.client.http import ApiError, Client, UncheckedClient, filters
 from swarmd.deploy.login_headers import NO_LOGIN
 from swarmd.deploy.ship.receiver import Receiver
 from swarmd.deploy.ship.tags import describe_left_tag
@@ -44,8 +44,7 @@ def fetch_layers(
     if sys.platform != "linux":
         raise PreconditionError("your engine is in a virtual machine")
     receiver = Receiver(layers, known)
-    engine = Client(host, _SILENCE_TIMEOUT_S)
-    engine.checks_version = False
+    engine = UncheckedClient(host, _SILENCE_TIMEOUT_S)
     cleanup.callback(receiver.close_files)
     cleanup.enter_context(receiver.serve())
     _check_loopback(host, receiver)

@@ -20,7 +20,7 @@ from swarmd.cli.commands.swarm.encryption import describe_plain_traffic
 from swarmd.cli.commands.volume.drain import cancel_moves, follow_moves
 from swarmd.cli.commands.volume.operations import carry_out
 from swarmd.client import remembered, ssh
-from swarmd.client.http import Client, Json, filters, path
+from swarmd.client.http import Client, Json, UncheckedClient, filters, path
 from swarmd.client.nodes import fetch_node, refer_to_node
 from swarmd.client.operations import OPERATIONS
 from swarmd.client.polling import retry
@@ -61,7 +61,8 @@ def upgrade(session: Session, args: list[str], /, **flags: Any) -> None:
 
     Containers keep running.  It stops at the first trouble.  Run it again to go on.
     """
-    fleet = _Fleet(session, args, flags, checks_version=False)
+    # The daemon may be too old for other commands, and on its way up to 0.6.0.
+    fleet = _Fleet(session, args, flags, UncheckedClient)
     hosts = fleet.hosts()
     packages = remote.packages(flags["package"], [host for _, host in hosts])
     is_on_way_up = bool(packages) and all(map(_is_oldest_release, packages))
@@ -207,12 +208,15 @@ class _Fleet:
     """The nodes that a command names, and the waits between its steps."""
 
     def __init__(
-        self, session: Session, names: Sequence[str], flags: Json, *, checks_version: bool = True
+        self,
+        session: Session,
+        names: Sequence[str],
+        flags: Json,
+        client_type: type[Client] = Client,
     ) -> None:
         if bool(names) == flags["all"]:
             raise InvalidArgumentError("name some nodes, or give --all")
-        self._client = Client(session.host, _REQUEST_TIMEOUT_S)
-        self._client.checks_version = checks_version
+        self._client = client_type(session.host, _REQUEST_TIMEOUT_S)
         self._names = names
         self._flags = flags
         self.allows_outage: bool = flags["allow_outage"]

@@ -17,7 +17,7 @@ from swarmd.cli.commands.hosts import remote
 from swarmd.cli.commands.swarm_mode import _scripts
 from swarmd.cli.commands.swarm_mode._refusals import DockerHost
 from swarmd.cli.commands.swarm_mode._slots import Inventory, list_standalone
-from swarmd.client.http import Client, path
+from swarmd.client.http import Client, UncheckedClient, path
 from swarmd.defaults import API_HOST, ENGINE_HOST
 from swarmd.errors import UnavailableError
 
@@ -28,10 +28,11 @@ _READY = b"swarmd-ready\n"
 _TIMEOUT_S = 120.0
 
 
-class _RootClient(Client):
-    """A client of one socket of a host."""
+class _RootClient(UncheckedClient):
+    """A client of one socket of a host.
 
-    checks_version = False  # Docker's socket and swarmd's have the same `host`
+    A check would be remembered by `host`, which is the same for Docker's socket and swarmd's.
+    """
 
     def __init__(self, login: str, socket_url: str) -> None:
         super().__init__(remote.url(login), _TIMEOUT_S)
