@@ -6,7 +6,6 @@ the *follower*, reads the repository and sends the deployment.
 """
 
 import asyncio
-import functools
 import logging
 from collections.abc import Callable, Sequence
 
@@ -107,7 +106,7 @@ class _Poller:
             await self._update(lambda view, stored: note_head(view, stored, head))
             if (current := self._get_branch()) and is_due(self._store.glance(), current):
                 result = await self._run_follower(current, head)
-                await self._update(functools.partial(_note_result, result))
+                await self._update(lambda _view, stored: _note_result(stored, result))
         except (ProgramError, NotFoundError) as error:
             cause = _shorten(str(error))
             await self._update(lambda _view, stored: replace(stored, error=cause))
@@ -157,7 +156,7 @@ class _Poller:
             await self._store.write(write)
 
 
-def _note_result(result: FollowerResult, _view: View, branch: FollowedBranch) -> FollowedBranch:
+def _note_result(branch: FollowedBranch, result: FollowerResult) -> FollowedBranch:
     refusal = _shorten(result.refusal)
     return note_sent(branch, refusal, is_held=result.is_held, fingerprint=result.fingerprint)
 
