@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from swarmd.deploy.tar_streams import open_source, read_folder
+from swarmd.deploy.tar_streams import open_source, read_folder, zstd
 from swarmd.errors import InvalidArgumentError, ProgramError
 from swarmd.linux.storage import tar
 
@@ -130,7 +130,9 @@ def make_large_archive() -> bytes:
     return buffer.getvalue()
 
 
-@pytest.mark.parametrize("compress", [bytes, gzip.compress, bz2.compress, lzma.compress])
+@pytest.mark.parametrize(
+    "compress", [bytes, gzip.compress, bz2.compress, lzma.compress, zstd.compress]
+)
 def test_the_compression_of_a_pipe_is_found(compress, monkeypatch: pytest.MonkeyPatch) -> None:
     data = make_large_archive()
     in_two_streams = compress(data[:200_000]) + compress(data[200_000:])
@@ -139,12 +141,21 @@ def test_the_compression_of_a_pipe_is_found(compress, monkeypatch: pytest.Monkey
         assert b"".join(source.chunks) == data
 
 
-def test_a_wrong_checksum_fails_the_stream(monkeypatch: pytest.MonkeyPatch) -> None:
-    damaged = bytearray(gzip.compress(make_large_archive()))
-    damaged[-8] ^= 1
+def compress_as_the_zstd_command(data: bytes) -> bytes:
+    return zstd.compress(data, options={zstd.CompressionParameter.checksum_flag: 1})
+
+
+@pytest.mark.parametrize(
+    ("compress", "checksum_offset"), [(gzip.compress, -8), (compress_as_the_zstd_command, -4)]
+)
+def test_a_wrong_checksum_fails_the_stream(
+    compress, checksum_offset: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    damaged = bytearray(compress(make_large_archive()))
+    damaged[checksum_offset] ^= 1
     with (
         piped(bytes(damaged), monkeypatch),
-        open_source("-") as source,
         pytest.raises(InvalidArgumentError, match="is damaged"),
+        open_source("-") as source,
     ):
         list(source.chunks)
