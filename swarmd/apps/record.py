@@ -41,8 +41,8 @@ class Record(msgspec.Struct, frozen=True, kw_only=True):
     labels: Mapping[str, tuple[str, ...]] = {}
     #: Each service's data mounts, as sources by target.  They must still be known after `down`.
     mounts: Mapping[str, Mapping[str, str]] = {}
-    #: Whether values that the template leaves empty or public are filled in.  This is off for an
-    #: app from before 0.5, whose data may have been made with the former values.
+    #: Whether values that the template leaves empty or public are filled in.  It is fixed at the
+    #: installation, because the app's data may depend on the values that it got then.
     completes_values: bool = False
 
 

@@ -37,7 +37,7 @@ class Verdict(NamedTuple):
 
 
 class Record(NamedTuple):
-    """What this machine knows of its swarm.  Version 0.3 recorded only `host` and `logins`."""
+    """What this machine knows of its swarm.  Only `host` and `logins` are always known."""
 
     #: the manager that is tried first
     host: str

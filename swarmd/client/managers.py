@@ -314,7 +314,7 @@ class _Managers:
     def _knows_first(self, client: Client, swarm: Json) -> bool:
         """Whether the host's swarm has the recorded first host as a node.
 
-        A record of version 0.3 identifies its swarm only by that host, which may be a worker now.
+        A record without `cluster_id` identifies its swarm only by that host, which may be a worker now.
         """
         record = self._record
         if record.cluster_id or not (record.first_id and swarm.get("ControlAvailable")):

@@ -42,8 +42,8 @@ class Withdrawn(Record, frozen=True, kw_only=True):
     """Tasks of the sending node that must get no new connections."""
 
     task_ids: tuple[TaskID, ...]
-    #: The tasks' services.  This is empty if any of them is unknown, in a message that goes through
-    #: the leader to a node behind NAT, and in a message from a node older than 0.4.
+    #: The tasks' services.  This is empty if any of them is unknown, and in a message that goes
+    #: through the leader to a node behind NAT.
     service_ids: tuple[ServiceID, ...] = ()
 
 

@@ -129,7 +129,7 @@ def _explain_placement(view: View, task: Task) -> Iterator[str]:
 
 def _explain_ranking(view: View, task: Task, placement: Placement) -> Iterator[str]:
     if task.choice is None:
-        yield "The reason was not recorded: a manager ran an older version of swarmd then."
+        yield "The reason was not recorded."
         return
     if task.choice.setting == BY_VOLUME:
         yield "This node has the volume that the slot's previous task wrote to."

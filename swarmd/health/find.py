@@ -237,7 +237,7 @@ def _find_direct_cause(view: View, problem: Problem, problems: Mapping[str, Prob
 def _find_root_cause(key: str, causes: Mapping[str, str]) -> str:
     """Return the key of the problem at the start of the chain of causes.
 
-    In a cycle, which an older version may have stored, each problem is its own root.
+    Stored dependencies may form a cycle, in which each problem is its own root.
     """
     root = key
     seen = {key}

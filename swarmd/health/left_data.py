@@ -1,4 +1,4 @@
-"""Finds the data that replicas have left behind on another node, as version 0.6 allowed.  Pure."""
+"""Finds the data that replicas have left on another node, before they were bound to it.  Pure."""
 
 from collections.abc import Iterator
 

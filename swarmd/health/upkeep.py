@@ -325,7 +325,7 @@ def _find_blocked_ports(view: View) -> Iterator[Problem]:
 
 
 def _find_refused_providers(view: View) -> Iterator[Problem]:
-    """Report DNS providers that version 0.4.0 accepted and that are now refused.
+    """Report the DNS providers whose stored settings are refused.
 
     They are reported at once, because the next order may be months away.
     """

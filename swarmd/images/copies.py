@@ -181,7 +181,7 @@ class Copies:
         copy = await self._find_copy(pinned_digest(image))
         if copy is None:
             return ""
-        # Earlier versions of swarmd recorded a manager's copy without checking its architecture.
+        # A record without manifests does not show that the copy is for this node's architecture.
         is_wrong = not copy.manifests and await self.platform_problem(image, copy.image_id)
         return "" if is_wrong else copy.image_id
 

@@ -41,8 +41,8 @@ _INPUT_RULES = (
     f"-i {BRIDGE_PREFIX}+ -p tcp -m tcp --dport {RESOLVER_PORT} -j ACCEPT",
     f"-i {BRIDGE_PREFIX}+ -p icmp -m icmp --icmp-type 8 -j ACCEPT",
 )
-#: Rules that the first versions wrote straight into DOCKER-USER.
-_LEGACY_RULE = re.compile(
+#: Our rules that a running kernel may have straight in DOCKER-USER, rather than behind the jump.
+_STRAY_RULE = re.compile(
     rf"-[io] {BRIDGE_PREFIX}\d+ -m conntrack --ctstate DNAT -j ACCEPT|{re.escape(_ACCEPT_MARKED)}"
 )
 
@@ -206,8 +206,8 @@ def _position_in_forward(current: _FilterTable) -> int:
 
 
 def _foreign_rules(rules: Sequence[str]) -> list[str]:
-    """Return the rules that no version of swarmd wrote."""
-    return [rule for rule in rules if rule != _JUMP and not _LEGACY_RULE.fullmatch(rule)]
+    """Return the rules of other programs."""
+    return [rule for rule in rules if rule != _JUMP and not _STRAY_RULE.fullmatch(rule)]
 
 
 def _place_jump(chain: str, position: int | None, current: _FilterTable) -> Iterator[str]:
@@ -218,7 +218,7 @@ def _place_jump(chain: str, position: int | None, current: _FilterTable) -> Iter
         wanted_rules.insert(position, _JUMP)
     if rules != wanted_rules:
         yield from (
-            f"-D {chain} {rule}" for rule in rules if rule == _JUMP or _LEGACY_RULE.fullmatch(rule)
+            f"-D {chain} {rule}" for rule in rules if rule == _JUMP or _STRAY_RULE.fullmatch(rule)
         )
         if position is not None:
             yield f"-I {chain} {position + 1} {_JUMP}"

@@ -12,7 +12,12 @@ from collections.abc import Collection, Sequence
 
 from swarmd.ingress.balance import IPV4, IPV6, Family
 from swarmd.ingress.marks import DIRECT_TABLE, FROM_OUTSIDE
-from swarmd.ingress.overlay_routes import build_table, has_old_routes, list_bridges, plan_routes
+from swarmd.ingress.overlay_routes import (
+    build_table,
+    has_routes_in_main_table,
+    list_bridges,
+    plan_routes,
+)
 from swarmd.linux.firewall.table_writer import TableWriter
 from swarmd.model.ids import TaskID
 from swarmd.model.networking.dataplane import DataPlane
@@ -50,9 +55,9 @@ class OverlayRouter:
         """
         is_ipv6 = self._family is IPV6
         routes = await self._kernel.list_routes(is_ipv6=is_ipv6)
-        if plane is None and has_old_routes(routes):
-            # Versions up to 0.4 wrote routes to tasks into the main table.  Change nothing while
-            # they are there, until the mesh's loop calls this method with a plane.
+        if plane is None and has_routes_in_main_table(routes):
+            # Only a plane tells which of those routes are still needed.  So change nothing until the
+            # mesh's loop calls this method with one.
             return False
         rules = await self._kernel.list_rules(is_ipv6=is_ipv6)
         bridges = list_bridges(links, self._family)

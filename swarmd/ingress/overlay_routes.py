@@ -7,8 +7,8 @@ table of its own, and routing rules lead only these packets there:
 - those that other nodes send, and those between the segments of an overlay;
 - those of a socket that has the mark `TO_OVERLAY`, or is bound to the node's address in an overlay,
   as HAProxy's sockets are;
-- connections to tasks from an HAProxy that version 0.4.0 or earlier started, which does not bind
-  such an address;
+- connections to tasks from an HAProxy that still runs with a configuration which binds no such
+  address;
 - connections to containers that may publish ports through the engine, whose `docker-proxy` is an
   ordinary program of the host.
 
@@ -102,8 +102,8 @@ def list_bridges(links: Sequence[Link], family: Family) -> list[Bridge]:
     return bridges
 
 
-def has_old_routes(routes: Iterable[Route]) -> bool:
-    """Return whether the main table has the routes to tasks that versions up to 0.4 wrote there."""
+def has_routes_in_main_table(routes: Iterable[Route]) -> bool:
+    """Return whether the main table has routes of ours to tasks, which are yet to be moved."""
     return any(
         (route.table, route.protocol) == (MAIN_TABLE, ROUTE_PROTOCOL) and _is_overlay(route.device)
         for route in routes

@@ -6,7 +6,8 @@ sends to this node.
 A task on another node is reached through that node's bridge, so that the task's host sees the
 connection and can mark it with the node that the client came through.  On the way back, marked
 answers use a routing table of their own, whatever the client's address.  Local tasks have routes
-too, because an older HAProxy uses only routes to single addresses (`overlay_routes`).
+too, because an HAProxy that binds no address uses only routes to single addresses
+(`overlay_routes`).
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence

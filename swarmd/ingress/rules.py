@@ -286,7 +286,7 @@ def _ipv4_addresses(endpoints: Iterable[Endpoint]) -> frozenset[str]:
 def _unzoned_in(table: Table | None) -> frozenset[str]:
     """Return the addresses of the tasks that get no conntrack zone in this table (`_zone_rule`)."""
     sets = table.sets if table else {}
-    # A table without the map `zones` is from a version that gave none of its tasks a zone.
+    # A table without the map `zones` gives none of its tasks a zone.
     tasks = sets.get("unzoned" if "zones" in sets else "local")
     return frozenset(tasks.elements if tasks else ())
 

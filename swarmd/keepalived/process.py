@@ -30,7 +30,7 @@ _FOLDER = "keepalived"
 _SAVED_CONFIG = "config.json"
 #: This file exists while the address is retained, so that the next swarmd can end the retention.
 _SAVED_ARP = "arp.json"
-#: This file is missing if 0.4.0 started keepalived.  Its unit then has a random name, and
+#: This file is missing if the unit of the running keepalived has a random name, so that
 #: needrestart would restart it.
 _HAS_NAMED_UNIT = "has-named-unit"
 #: The parent starts the child again if that crashes.

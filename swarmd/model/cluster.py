@@ -211,14 +211,14 @@ class Cluster(Record, frozen=True, kw_only=True):
     tokens: tuple[Token, ...] = ()
     #: None before the first route
     route_ca: RouteCA | None = None
-    #: set in swarms that were founded by version 0.3 or later
+    #: whether the logs of containers are rotated by default; fixed when the swarm is founded
     rotates_logs: bool = False
     #: oldest first
     time_resets: tuple[TimeReset, ...] = ()
     #: the earlier values of `begun_at`, oldest first
     former_epochs: tuple[Timestamp, ...] = ()
-    #: when a node before version 0.6 last made a backup, which does not name its writer; set only if
-    #: there are `former_epochs`
+    #: when this swarm last made a backup that does not name its writer; set only if there are
+    #: `former_epochs`
     unmarked_at: Timestamp = 0
     #: whether a take-over founded the cluster and is still adding the objects of Docker's swarm; no
     #: task has run yet

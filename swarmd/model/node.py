@@ -142,7 +142,7 @@ class NodeDescription(Record, frozen=True, kw_only=True):
     #: the ranges that the host uses, such as "10.0.0.0/16": those of its interfaces, which no swarm
     #: network may overlap, and those of its routes and name servers
     subnets: tuple[str, ...] = ()
-    #: the feature level of the node's swarmd; the first version does not report one
+    #: the feature level of the node's swarmd
     feature_level: int = FIRST_LEVEL
     #: the node's public WireGuard key; empty if the node cannot encrypt
     tunnel_key: str = ""

@@ -368,8 +368,8 @@ class StoredSpec(Record, frozen=True, kw_only=True):
     digest: str = ""
     #: node → the id of the image that the node ran, if the image has no digest
     local_images: Mapping[NodeID, str] = {}
-    #: when this version was last seen to work; 0 if it never was.  None means unknown, as for a
-    #: version that was stored before swarmd 0.3
+    #: when this version was last seen to work; 0 if it never was.  None means unknown, as for the
+    #: previous version of a service that was taken over
     proven_at: Timestamp | None = None
     #: whether the version has been promoted from a canary
     is_promoted: bool = False

@@ -398,8 +398,7 @@ FLOATING_ADDRESS = _define(
 def value(labels: Mapping[str, str], label: str) -> Any:
     """Return a setting's value, or its default, or None if it has neither.
 
-    An invalid value counts as absent.  Validation refuses such values, so it was stored by a
-    version that did not know the label yet.
+    An invalid value counts as absent; `model.validation` says why one may be stored.
     """
     setting = SETTINGS[label]
     if text := labels.get(label):
@@ -503,8 +502,7 @@ def min_running(labels: Mapping[str, str], replicas: int) -> int | None:
 def is_autoscaled(labels: Mapping[str, str]) -> bool:
     """Whether the labels turn autoscaling on.
 
-    Validation requires a maximum.  So labels without one were stored by a version that did not know
-    autoscaling, and they are ignored.
+    Validation requires a maximum.  So labels without one were stored unchecked, and are ignored.
     """
     return bool(labels.get(MAX) and (labels.get(AUTOSCALE) or labels.get(TIMETABLE)))
 

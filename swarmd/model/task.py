@@ -259,7 +259,7 @@ class Task(Record, frozen=True, kw_only=True, gc=False):
     job_iteration: int | None = None
     #: its addresses in node-local networks, where the whole swarm shares the subnet
     local_attachments: tuple[Attachment, ...] = ()
-    #: None for a task of a global service, and for one that an older version placed
+    #: None for a task of a global service, and if the reason was not recorded
     choice: Choice | None = None
     #: set with its node
     partners: tuple[Partner, ...] = ()

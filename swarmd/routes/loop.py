@@ -519,8 +519,8 @@ class ProxyLoop:
         """Return the ports that the proxy may keep, or can take.
 
         If the proxy already has a port that a service without replicas publishes, it keeps the
-        port.  Older versions of swarmd took such ports, and an upgrade must not take the routes
-        down for the sake of a service that nobody means to start again.
+        port.  The routes must not go down for the sake of a service that nobody means to start
+        again.
         """
         claimed = dict(published.claimed)
         held_ports = self._serving.ports if self._serving else ()

@@ -15,8 +15,8 @@ from swarmd.routes.room import left_out
 
 Users = tuple[tuple[str, str], ...]
 
-#: The budget of a whole start.  Version 0.3.0 gave a start 30 seconds, so all that it could load
-#: still fits, even if its processor was twice as fast as estimated.
+#: The budget of a whole start.  All that a proxy has loaded within 30 seconds fits, even if its
+#: processor was twice as fast as estimated.
 _TOTAL_US = 60_000_000
 _SLOW_PASSWORDS_US = 10_000_000
 _HOST_US = 3500

@@ -122,8 +122,7 @@ class Judge:
     def of(self, service: Service) -> Progress:
         """The progress of a service's current version or run."""
         if service.id not in self._progress_by_service:
-            # An older version may have stored a cycle of dependencies. This placeholder ends the
-            # recursion in that case.
+            # Stored dependencies may form a cycle. This placeholder ends the recursion in that case.
             placeholder = _ServiceJudge(self, service).build_progress(State.WORKING, "")
             self._progress_by_service[service.id] = placeholder
             self._progress_by_service[service.id] = _ServiceJudge(self, service).progress()

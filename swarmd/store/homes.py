@@ -48,7 +48,7 @@ def list_former_homes(view: View, label: str) -> list[Node]:
 def find_binding(home: Node, label: str) -> HomeChange:
     """Return the change that made the node the slot's home.
 
-    Its time is 0 if an older version has not recorded it.
+    Its time is 0 if the node's record does not have it.
     """
     return home.home_changes.get(label) or HomeChange(is_home=True, at=0)
 

@@ -29,7 +29,7 @@ class Writer(StrEnum):
     SELF = "self"
     #: This swarm wrote it before a recovery or restore.
     ANCESTOR = "ancestor"
-    #: The backup has no mark, as before 0.6, and this swarm may have written it.
+    #: The backup has no mark, and this swarm may have written it.
     UNKNOWN = "unknown"
     #: Another swarm with the same id wrote it.
     TWIN = "twin"

@@ -1,4 +1,4 @@
-"""Finds the data that a slot has left behind on another node, as version 0.6 allowed."""
+"""Finds the data that a slot has left behind on another node, before it was bound to its data."""
 
 from msgspec.structs import replace
 

@@ -128,7 +128,7 @@ def _check_twins(data: bytes, states: Sequence[Backup], location: str) -> None:
 def _describe_state(state: Backup) -> str:
     swarm_id, _, epoch = state.mark.partition(".")
     if not (epoch.isascii() and epoch.isdecimal()):
-        origin = "a swarm before version 0.6"
+        origin = "a swarm that did not name itself in its backups"
     elif int(epoch):
         origin = (
             f"the swarm {swarm_id[:12]} that was recovered or rebuilt at {_format_time(int(epoch))}"

@@ -28,7 +28,7 @@ These modules deal with the paths that a project mounts:
     carry            rewrites the mounts as `layout` has decided, and names anonymous volumes
     versions         computes the next version of the files of a folder that is a volume
     folders          mounts that version
-    finder_files     keeps a `.DS_Store` that an earlier release has uploaded
+    finder_files     keeps a `.DS_Store` that a deployed service has
     private_files    turns a config into a secret if its file holds private variables
     payload_modes    keeps a secret as private as its file, and warns of other lost modes
     tmpfs            makes a tmpfs world-writable, since it cannot get the requested owner

@@ -1,6 +1,6 @@
-"""Keeps the `.DS_Store` files that earlier versions of swarmd have uploaded.
+"""Keeps the `.DS_Store` files that deployed services have among their uploads.
 
-Such files are no longer sent.  But dropping one from a deployed spec would replace the service's
+Such files are never sent.  But dropping one from a deployed spec would replace the service's
 tasks for nothing.
 """
 

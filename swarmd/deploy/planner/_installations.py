@@ -221,8 +221,8 @@ def _advise_unmarking(swarm: Swarm, volumes: Collection[str]) -> Iterator[NextSt
 def _has_run_again(facts: Facts, origin: Origin, names: Collection[str]) -> bool:
     """Return whether the project has run under Compose since its take-over.
 
-    The revisions are asked too, because a node before 0.5 forgets a take-over when Compose replaces
-    its containers.
+    The revisions are asked too, because the node may have forgotten the take-over when Compose
+    replaced its containers.
     """
     if origin.installation.has_run_again:
         return True

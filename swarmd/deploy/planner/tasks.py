@@ -101,7 +101,7 @@ class TaskPlan:
                 f"a port of {self._format_names(meshed)} leads to the task of any node: to reach "
                 "each node's own, write the port in the long form, with `mode: host`"
             )
-        # An earlier version may have deployed the same files, and an upgrade restarts nothing.
+        # The same files may be deployed without these settings, and gaining them restarts nothing.
         if names := [
             name for name, old_domain in self._compare_domains(specs).items() if not old_domain
         ]:

@@ -15,8 +15,8 @@ from swarmd.model.network import VNIS, IPAMConfig, Network
 
 DYNAMIC_PORTS = range(30_000, 32_768)
 #: Docker's swarm counts its VNIs from 4096, and leaves interfaces with those VNIs in the kernel.  To
-#: avoid them, our VNIs start higher by this much.  A network that was made by Docker, or by an
-#: earlier version of swarmd, keeps its low VNI.
+#: avoid them, our VNIs start higher by this much.  A network that has a low VNI, such as one
+#: that was taken over from Docker, keeps it.
 _VNI_OFFSET = 1 << 20
 _OWN_VNIS = VNIS[_VNI_OFFSET:]
 
@@ -156,7 +156,7 @@ def next_vni(networks: Iterable[Network], after: int = 0) -> int:
 
 
 def vni_position(vni: int) -> int:
-    """Return how many VNIs precede this one.  A VNI of an older version counts from 4096."""
+    """Return how many VNIs precede this one.  A low VNI counts from 4096, as Docker's do."""
     first_vni = _OWN_VNIS.start if vni in _OWN_VNIS else VNIS.start
     return max(0, vni - first_vni)
 

@@ -411,7 +411,7 @@ def _list_heirs(view: View, holders: Iterable[Holder], home: Node) -> list[str]:
 
 
 def _has_left_data(view: View, service: Service) -> bool:
-    """Whether version 0.6 has moved a replica without its data, and no user has decided since."""
+    """Whether a replica has moved without its data, and no user has decided since."""
     slots = {task.slot for task in view.tasks_of(service.id).values() if task.is_wanted} or {1}
     records = (view.slot_volumes().get(home_label(service.name, slot)) for slot in slots)
     return any(record and record.left for record in records)

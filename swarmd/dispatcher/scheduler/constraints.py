@@ -43,8 +43,8 @@ def matches(expressions: Sequence[str], node: Node) -> bool:
 
     For a constraint on topology, the node only has to have its key.
 
-    Constraints beyond the limits, which an older version may have stored, are not evaluated.  They
-    move no running task, and a filter keeps new tasks from being placed.
+    Stored constraints that are beyond the limits are not evaluated.  They move no running task, and
+    a filter keeps new tasks from being placed.
     """
     if not expressions or len(expressions) > MAX_TERMS:
         return True

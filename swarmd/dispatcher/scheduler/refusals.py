@@ -174,7 +174,7 @@ def too_old(node: Node) -> Refusal:
 
 
 def excess(problem: str) -> Refusal:
-    """Return the refusal of every node for a spec that an older version stored beyond the limits."""
+    """Return the refusal of every node for a stored spec that is beyond the limits."""
     gap = Gap("constraints", "within the limits", "too many", "shorten the constraints")
     return Refusal(text=problem, gaps=(gap,))
 

@@ -24,7 +24,7 @@ _IPV6_FREEBIND = 78
 HAND_OVER = b"h"
 #: Asks the holder to exit after its last client.
 END = b"e"
-#: Asks for the sockets only if the relay is idle.  Version 0.4.0 treats it as `END`.
+#: Asks for the sockets only if the relay is idle.  A holder that lacks it treats it as `END`.
 HAND_OVER_IF_IDLE = b"i"
 _REPLY_TIMEOUT_S = 10.0
 #: How long the holder waits for the command on a new control connection.

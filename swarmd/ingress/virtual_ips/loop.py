@@ -508,7 +508,7 @@ class VipLoop:
 def _may_have_sent_udp(counters: Mapping[str, int]) -> bool:
     """Return whether a container's counter of UDP flows is above zero, or missing.
 
-    It is missing if an older swarmd wrote the table, or another program deleted it.
+    Without the counter, as after another program has deleted the table, nothing is known.
     """
     return counters.get(UDP_COUNTER) != 0
 

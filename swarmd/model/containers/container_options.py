@@ -202,7 +202,7 @@ NO_OPTIONS = ContainerOptions()
 def options_of(spec: "ServiceSpec") -> ContainerOptions:
     """Return the options of a stored spec.
 
-    An invalid label is skipped.  It was stored by a version that did not know the label yet.
+    An invalid label is skipped; `model.validation` says why one may be stored.
     """
     container = spec.task_template.container_spec
     labels = container.labels if container else {}

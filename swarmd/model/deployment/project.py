@@ -1,8 +1,8 @@
 """The settings with which `swarmd up` makes tasks behave like the containers of Docker Compose.
 
 The settings are service labels, and the names of containers are derived from them.  They are not in
-the task template, because any change of that replaces the running tasks.  Adding them there would
-have restarted every project that an earlier version of swarmd had deployed.
+the task template, because any change of that replaces the running tasks.  As labels, they can be added
+to a deployed project without a restart.
 """
 
 import re

@@ -166,7 +166,7 @@ class Expiry(Record, frozen=True, kw_only=True):
     shared: tuple[str, ...] = ()
     #: whether the stack could write to a host's path, or to a volume that lacks the stack's name
     has_outside_data: bool = False
-    #: when the stack first got its TTL; 0 if that was before version 0.5
+    #: when the stack first got its TTL; 0 if that is not known
     created_at: Timestamp = 0
 
     @property

@@ -40,8 +40,7 @@ _LAST_PORT = 65535
 _MAX_PORT_ADDRESSES = 32
 #: The most pairs of an address and a port in one label.
 _MAX_LABEL_ADDRESSES = 65536
-#: If an older leader has stored an invalid label unchecked, all ports of that service get these
-#: addresses.
+#: If a service's stored label is invalid, all its ports get these addresses.
 _FALLBACK_ADDRESSES = (LOOPBACK,)
 
 

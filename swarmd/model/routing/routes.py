@@ -486,7 +486,7 @@ def _redirect_routes(declared: tuple[Route, ...], labels: Mapping[str, str]) -> 
     try:
         hosts = option(labels, REDIRECT_FROM) or ()
     except InvalidArgumentError:
-        return ()  # a version that did not know the label has stored it unchecked
+        return ()  # a stored label may be invalid; see `model.validation`
     return tuple(Route(host, "", target.port, redirect_to=target.host) for host in hosts)
 
 

@@ -93,7 +93,7 @@ def _valid_policy(spec: ServiceSpec) -> Policy | None:
     try:
         return read_policy(spec)
     except InvalidArgumentError:
-        return None  # a version that did not know the labels has stored them unchecked
+        return None  # a stored label may be invalid; see `model.validation`
 
 
 _policies: Memo[ServiceSpec, Policy | None] = Memo(_valid_policy)

@@ -48,7 +48,7 @@ MAX_TERMS = 200
 MAX_CHARACTERS = 32_768
 #: The most characters in those of the terms that have a regular expression.
 _MAX_PATTERN_CHARACTERS = 512
-#: Regular expressions that an older version has stored are evaluated up to this length.
+#: Regular expressions that are stored already are evaluated up to this length.
 _STORED_PATTERN_CHARACTERS = 2048
 #: Topology terms have a lower limit, because each is evaluated over all nodes and tasks.
 MAX_TOPOLOGY_TERMS = 16
@@ -162,7 +162,7 @@ def _describe_too_many_terms(terms: int) -> str:
 
 
 def topology_terms(spec: ServiceSpec) -> list[Term]:
-    """Return the spec's topology terms, or none if an older version stored too many."""
+    """Return the spec's topology terms, or none if its constraints are beyond the limits."""
     if not spec.constraints or placement_excess(spec.constraints):
         return []
     return [term for text in spec.constraints for term in parse(text).terms if term.is_topology]

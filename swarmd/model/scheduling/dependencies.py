@@ -61,7 +61,7 @@ def dependencies(spec: "ServiceSpec") -> dict[str, Condition]:
     try:
         return parse_dependencies(spec.labels)
     except InvalidArgumentError:
-        return {}  # a version that did not know the label has stored it unchecked
+        return {}  # a stored label may be invalid; see `model.validation`
 
 
 def awaited_names(spec: "ServiceSpec") -> list[str]:

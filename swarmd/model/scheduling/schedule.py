@@ -213,7 +213,7 @@ def schedule_of(labels: Mapping[str, str]) -> Schedule | None:
     try:
         return read_schedule(labels[SCHEDULE], labels.get(TIME_ZONE, ""))
     except InvalidArgumentError:
-        return None  # an older version has stored it, or a host that knows the zone
+        return None  # it was stored unchecked, or by a host that knows the zone
 
 
 def backup_schedule(labels: Mapping[str, str], label: str) -> Schedule | None:

@@ -257,7 +257,7 @@ class _Chooser:
             return using_nodes
         if recorded:
             return recorded
-        # Without a record, swarmd has never kept the volume, or its node is older than 0.5.
+        # Without a record, swarmd has never kept the volume, or its node has not reported it yet.
         return (existing | silent_homes) - marked_old
 
     def _list_homes(self, services: Iterable[str]) -> set[str]:

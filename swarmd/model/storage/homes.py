@@ -84,7 +84,7 @@ class HomeChange(Record, frozen=True, kw_only=True):
     """The latest change of one `swarmd.home.*` label of one node."""
 
     is_home: bool
-    #: logical time (`time_reset`); 0 for a label that an older version wrote
+    #: logical time (`time_reset`); 0 if it is not known
     at: Timestamp
 
 

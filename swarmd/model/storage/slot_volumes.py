@@ -11,7 +11,7 @@ from swarmd.ports import Timestamp
 
 
 class LeftCopy(Record, frozen=True, kw_only=True):
-    """Data that stayed on a node when version 0.6 started its slot elsewhere."""
+    """Data that stayed on a node when its slot, which had no home yet, started elsewhere."""
 
     node_id: NodeID
     hostname: str
@@ -33,5 +33,5 @@ class SlotVolumes(SlotRecord, frozen=True, kw_only=True):
     since: Timestamp = 0
     #: the copies about which no user has decided yet, oldest first
     left: tuple[LeftCopy, ...] = ()
-    #: whether version 0.6 found a driver or options for all of the slot's volumes
+    #: whether all of the slot's volumes have a driver or options; only a leader of 0.6 sets it
     is_remote: bool = False

@@ -1,7 +1,9 @@
 """Checks of a spec: errors, limits and warnings.
 
-A spec is checked before it is stored, so nothing is accepted and then ignored.  An update may keep
-what an older version had accepted, so an upgrade does not lock a service.
+A spec is checked before it is stored, so nothing is accepted and then ignored.  But a stored spec has
+passed only the checks of its time: a label may have had no meaning yet, or a limit may have been
+higher.  So code that reads a stored spec expects invalid labels, and an update may keep what is
+stored.  An upgrade thus locks no service, and changes no spec.
 
 Modules:
 

@@ -48,8 +48,8 @@ def _estimate_values(body: bytes) -> int:
 def size_problem(spec: ServiceSpec, stored: ServiceSpec | None = None) -> str:
     """Return which limit a spec exceeds and what to do, or "" if it exceeds none.
 
-    An update may keep as many entries, ports and regular expressions as `stored` has, because an
-    older version accepted more.
+    An update may keep as many entries, ports and regular expressions as `stored` has, even beyond
+    the limits.
     """
     entries = _count_entries(spec)
     ports = len(spec.ports)

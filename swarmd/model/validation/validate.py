@@ -195,8 +195,8 @@ def check_service(spec: ServiceSpec, stored: ServiceSpec | None = None) -> None:
 def _check_labels(spec: ServiceSpec, stored: ServiceSpec | None) -> None:
     """Check the settings.
 
-    A stored label may be invalid, because the version that stored it did not know the label yet.
-    An update that keeps such a label is judged only by the labels that it changes.
+    A stored label may be invalid.  An update that keeps such a label is judged only by the labels
+    that it changes.
     """
     if stored and _keeps_refused_zone(spec, stored):
         spec = _in_utc(spec)
@@ -209,7 +209,7 @@ def _check_labels(spec: ServiceSpec, stored: ServiceSpec | None) -> None:
 
 
 def _keeps_refused_zone(spec: ServiceSpec, stored: ServiceSpec) -> bool:
-    """Whether an update keeps a time zone that only an older version or another host accepted."""
+    """Whether an update keeps a stored time zone that this host refuses."""
     zone = spec.labels.get(TIME_ZONE, "")
     is_used = stored.labels.get(SCHEDULE) or stored.labels.get(TIMETABLE)
     if not is_used or zone != stored.labels.get(TIME_ZONE):

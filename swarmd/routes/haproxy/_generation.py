@@ -221,7 +221,7 @@ class Generation:
             slots = Slots(state, self.folder)
         await self._change(slots.follow(servers, targets), "a server")
         if may_be_new:
-            # A process that swarmd 0.3.0 started lacks this command, and only prints its help.
+            # A process whose configuration lacks this command only prints its help, which is harmless.
             await self.ask([config.BEGIN_COMMAND])
         self.slots = slots
         return slots.has_room

@@ -79,7 +79,7 @@ class RevertCheck:
 async def _list_local_snapshots(pool: LocalPool, subject: str) -> list[Snapshot]:
     """List the slot's snapshots on this node, including incomplete ones.
 
-    Before 0.6, a power cut could undo the rename that marks a snapshot as complete.
+    A power cut may have undone the rename that marks a snapshot as complete.
     """
     names = await pool.port.list_names(f"{pool.path}/{SNAPSHOTS}/{subject}")
     return list(filter(None, (parse_snapshot(name.removesuffix(PARTIAL_SUFFIX)) for name in names)))

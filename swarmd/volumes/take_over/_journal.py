@@ -24,7 +24,7 @@ class Journal(Record, frozen=True, kw_only=True):
     networks: Mapping[str, bytes] = {}
     #: when each container was last started before the stop, by id
     last_starts: Mapping[str, str] = {}
-    #: when Compose was stopped, by the host's clock; 0 in a journal from before 0.5
+    #: when Compose was stopped, by the host's clock; 0 if that is not known
     stopped_at: Timestamp = 0
     #: for each copied path, where its links led
     paths: Mapping[str, str] = {}
