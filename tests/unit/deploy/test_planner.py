@@ -280,3 +280,25 @@ def test_a_domain_name_is_a_label_or_a_warning(
     made = plan(known, "db: {image: db}", f"web: {{image: web, {keys}}}")
     assert made.specs.services["s_web"]["Labels"].get(DOMAIN_NAME) == label
     assert [warning in text for text in made.list_warnings()] == ([True] if warning else [])
+
+
+def with_another_image(service: str, former_path: str, path: str) -> Known:
+    """The service has data in its image's `VOLUME`, which the nodes' image now has elsewhere."""
+    former = Known(image={"Hostname": "n1", "ImageID": "i", "Volumes": [former_path]})
+    volume = "s_at.db" + former_path.replace("/", ".")
+    return Known(
+        services=plan(former, service).specs.services,
+        volumes={"Volumes": [DATA, {**DATA, "Name": volume}]},
+        image={"Hostname": "n1", "ImageID": "j", "Volumes": [path]},
+    )
+
+
+def test_an_image_that_has_moved_its_volume_is_refused() -> None:
+    with pytest.raises(SwarmError, match=r"s_at\.db\.old at /old, .* VOLUME at /new"):
+        plan(with_another_image(DB, "/old", "/new"), DB)
+
+
+def test_a_volume_stays_inside_the_mount_at_which_the_image_now_has_its_volume() -> None:
+    spec = plan(with_another_image(DB, "/data/db", "/data"), DB).specs.services["s_db"]
+    mounts = spec["TaskTemplate"]["ContainerSpec"]["Mounts"]
+    assert {mount["Target"] for mount in mounts} == {"/data", "/data/db"}
