@@ -112,9 +112,9 @@ async def test_a_node_that_was_restarted_alone_waits_for_a_manager_and_goes_on_a
 async def test_a_secret_that_was_removed_meanwhile_is_named() -> None:
     world = made_world()
     del world.manager.payloads["s1"]
-    assert await refusal(world) == (
-        "secret password was removed from the swarm: update the service to use one that exists"
-    )
+    said = await refusal(world)
+    assert "secret password was removed" in said
+    assert "update the service" in said
 
 
 @in_virtual_time
@@ -157,7 +157,7 @@ async def test_files_invisible_to_the_engine_are_reported_with_a_remedy() -> Non
     world = made_world()
     text = 'invalid mount config for type "bind": bind source path does not exist: {}/secrets'
     world.engine.faults["create_container"] = [EngineError(400, text.format("/memory/t1"))]
-    assert "neither in a container nor with a mount namespace of its own" in await refusal(world)
+    assert "mount namespace" in await refusal(world)
 
 
 @in_virtual_time

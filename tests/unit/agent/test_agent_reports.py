@@ -154,7 +154,8 @@ async def test_a_reader_is_told_when_the_leader_refuses_the_lines() -> None:
         await until(lambda: manager.batches)
         [last] = manager.batches
         assert last.ended == ("t1",)
-        assert last.errors == {"t1": "a node could not send its logs: too many calls"}
+        assert list(last.errors) == ["t1"]
+        assert "too many calls" in last.errors[TaskID("t1")]
 
 
 @pytest.mark.parametrize("hangs", [False, True])

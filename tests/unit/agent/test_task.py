@@ -104,10 +104,6 @@ def test_a_start_that_fails_fails_the_task() -> None:
             "failed: started (task: non-zero exit (137): out of memory)",
         ),
         (
-            container(status="exited", exit_code=1, oom_killed=True),
-            "failed: started (task: non-zero exit (1): a process ran out of memory earlier)",
-        ),
-        (
             container(status="dead", exit_code=1, error="disk gone"),
             "failed: started (task: non-zero exit (1): disk gone)",
         ),
@@ -122,6 +118,13 @@ def test_a_container_exit_sets_the_final_status(seen: Container | None, text: st
     life = Life(local(TaskState.RUNNING, container(), message="started"))
     assert life.sees(seen) is None
     assert life.messages[-1] == text
+
+
+def test_an_exit_that_is_no_kill_is_not_blamed_on_an_earlier_lack_of_memory() -> None:
+    life = Life(local(TaskState.RUNNING, container(), message="started"))
+    assert life.sees(container(status="exited", exit_code=1, oom_killed=True)) is None
+    assert life.messages[-1].startswith("failed: started (task: non-zero exit (1): ")
+    assert "out of memory earlier" in life.messages[-1]
 
 
 GOING = Refused(status=409, message="container is marked for removal and cannot be started")

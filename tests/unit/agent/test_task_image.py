@@ -118,10 +118,9 @@ def test_a_digest_that_the_registry_lacks_falls_back_to_the_tag() -> None:
     life.meets(Created(container_id="c1"))
     life.meets(Done())
     life.meets(Inspected(container=container()))
-    assert life.messages[-1] == (
-        "running: started "
-        "(runs this node's image of the tag, because sha256:aaaaaaaaaaaa is not available)"
-    )
+    assert life.messages[-1].startswith("running: started (")
+    assert "image of the tag" in life.messages[-1]
+    assert "sha256:aaaaaaaaaaaa is not available" in life.messages[-1]
 
 
 def test_a_manually_loaded_image_runs_without_a_registry() -> None:

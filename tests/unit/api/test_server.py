@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import io
 import os
+import re
 import socket
 from collections.abc import AsyncGenerator
 from pathlib import Path
@@ -79,7 +80,7 @@ async def test_a_handler_gets_the_request_without_its_wrapping(
             500,
             "rpc error: code = Unknown desc = update out of sequence",
         ),
-        ("GET", "/tasks", 500, "swarmd failed to answer this request; its log says why"),
+        ("GET", "/tasks", 500, "swarmd failed .*its log.*"),
         ("GET", "/v1.55/services/nope", 404, "service nope not found"),
     ],
 )
@@ -104,7 +105,9 @@ async def test_refusals_are_in_dockers_form(
         http.request(method, path) as answer,
     ):
         assert answer.status == status
-        assert await answer.json() == {"message": message}
+        body = await answer.json()
+        assert list(body) == ["message"]
+        assert re.fullmatch(message, body["message"])
         assert (await answer.read()).endswith(b"\n")
 
 

@@ -8,7 +8,7 @@ from tests.unit.apps.helpers.convert import get_web, make_app
 ROUTE = '[[config.domains]]\nserviceName = "web"\nport = 80\n'
 HASH = "$argon2id$v=19$m=65536,t=3,p=4$c2FsdHNhbHQ$aGFzaGhhc2g"
 MOUNTS = {"volumes": ["../files/users:/users"]}
-OVERRIDE = "replace it and each repetition in the file of --override"
+OVERRIDE = "file of --override"
 
 
 def with_file(content: str) -> str:

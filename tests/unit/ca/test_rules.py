@@ -16,7 +16,7 @@ from swarmd.ca.authorize import (
 from swarmd.ca.issue import facts_of_node, role_of_token
 from swarmd.ca.renew import has_expired, renew_at
 from swarmd.ca.tokens import join_token, new_secret
-from swarmd.errors import InvalidArgumentError, NotPermittedError
+from swarmd.errors import ErrorCode, InvalidArgumentError, NotPermittedError
 from swarmd.model.cluster import HOUR, CAConfig, Cluster, ClusterSpec, JoinSecrets, Removed
 from swarmd.model.ids import ClusterID, NodeID
 from swarmd.model.node import Availability, Node, NodeSpec, Role
@@ -84,8 +84,9 @@ def test_a_manager_that_was_demoted_is_one_no_more_though_its_certificate_says_s
     """It keeps the old certificate if it likes, and would forward requests in anybody's name."""
     worker = Standing(role="worker", as_of=NOW)
     manager = Standing(role="manager", as_of=NOW)
-    with pytest.raises(NotPermittedError, match="node m is a worker now: it may not call raft"):
+    with pytest.raises(NotPermittedError, match=r"node m .*raft\.step") as caught:
         authorize("raft.step", peer("m", "manager"), AUTHORITY, NOW, worker)
+    assert caught.value.code is ErrorCode.NODE_DEMOTED
     authorize("raft.step", peer("m", "manager"), AUTHORITY, NOW, manager)
     authorize("session", peer("m", "manager"), AUTHORITY, NOW, worker)
 

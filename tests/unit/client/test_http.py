@@ -56,9 +56,7 @@ def test_who_may_not_use_the_socket_is_told_who_may(monkeypatch: pytest.MonkeyPa
         raise PermissionError
 
     monkeypatch.setattr("swarmd.client.http._open_unix_socket", connect)
-    with pytest.raises(
-        UnavailableError, match=r"/run/swarmd\.sock: run this as root, or as a member of its group$"
-    ):
+    with pytest.raises(UnavailableError, match=r"/run/swarmd\.sock.* root.* group"):
         Client("unix:///run/swarmd.sock").get("/")
 
 

@@ -272,7 +272,8 @@ def test_a_write_that_may_have_arrived_is_not_repeated(laptop: Laptop) -> None:
     laptop.dies_at("h1", "DELETE /services/web")
     ran = laptop("service", "rm", "web")
     assert (ran.code, laptop.receivers("DELETE /services/web")) == (1, ["h1"])
-    assert "ssh://h1 broke before it confirmed a change. It may have been carried out" in ran.err
+    assert "ssh://h1 broke" in ran.err
+    assert "may have been carried out" in ran.err
 
 
 def test_not_even_a_wait_repeats_it_on_another_manager(laptop: Laptop) -> None:

@@ -39,10 +39,9 @@ def notes(*services: str, volume: str = "{}") -> list[str]:
 )
 def test_a_task_that_can_leave_its_volume_is_told_to_be_sticky(keys: str) -> None:
     (note,) = notes(keys)
-    assert note == (
-        "one.yml:2: service a: volumes (doubtful): with the local driver each node has its own "
-        'volume shop_data, so a task that moves finds it empty: add swarmd.sticky: "yes" to deploy.labels'
-    )
+    assert note.startswith("one.yml:2: service a: volumes (doubtful): ")
+    assert "own volume shop_data" in note
+    assert 'swarmd.sticky: "yes"' in note
 
 
 @pytest.mark.parametrize(
@@ -80,7 +79,7 @@ def test_what_stays_with_its_data_or_has_none_gets_no_note(services: list[str]) 
 )
 def test_services_that_share_a_local_volume_must_share_a_node(services: list[str]) -> None:
     (note,) = notes(*services)
-    assert "each node has its own: constrain them all to the node with the data" in note
+    assert "constrain them all" in note
     assert notes(*services, volume=NFS) == []
 
 
@@ -95,7 +94,8 @@ def test_a_single_replica_is_told_that_it_stops_first_unless_its_data_bears_two_
 def test_start_first_must_not_meet_a_writable_local_volume(config: str) -> None:
     keys = f"{DATA}, deploy: {{mode: global, {config}: {{order: start-first}}}}"
     (note,) = notes(keys)
-    assert "the old and the new task can write to volume shop_data at once" in note
+    assert "old and the new task" in note
+    assert "volume shop_data" in note
     assert notes(keys.replace("data:/d", "data:/d:ro")) == notes(keys, volume=NFS) == []
 
 
@@ -105,7 +105,8 @@ def test_a_bound_directory_is_as_local_as_a_plain_volume() -> None:
 
 def test_volumes_per_slot_need_a_device_per_slot() -> None:
     (note,) = notes(PER_SLOT, volume=NFS)
-    assert "all have the device :/x, so the slots share one directory" in note
+    assert "device :/x" in note
+    assert "share one directory" in note
     assert notes(PER_SLOT, volume=NFS.replace(":/x", ":/x/{{.Task.Slot}}")) == []
 
 

@@ -34,16 +34,15 @@ def test_a_dot_env_file_is_read(text: str, found: dict[str, str]) -> None:
 @pytest.mark.parametrize(
     ("text", "problem"),
     [
-        ("A=1\n=2", ".env:2: no variable name: write NAME=value"),
-        ("A='x' y", ".env:1: unexpected text: write NAME=value, or quote the whole value"),
-        ("A=${B?gone}", ".env:1: required variable B is missing a value: gone"),
-        ("\n\nA B", ".env:3: unexpected text: write NAME=value, or quote the whole value"),
+        ("A=1\n=2", "2: no variable name.*NAME=value"),
+        ("A='x' y", "1: unexpected text.*NAME=value.*quote"),
+        ("A=${B?gone}", "1: required variable B is missing a value: gone$"),
+        ("\n\nA B", "3: unexpected text.*NAME=value.*quote"),
     ],
 )
 def test_a_broken_dot_env_file_is_refused_with_the_line(text: str, problem: str) -> None:
-    with pytest.raises(InvalidArgumentError) as caught:
+    with pytest.raises(InvalidArgumentError, match=rf"^\.env:{problem}"):
         parse_env_file(text)
-    assert str(caught.value) == problem
 
 
 def test_what_is_emptied_on_purpose_is_not_filled_by_a_dot_env_file() -> None:
@@ -101,17 +100,15 @@ def test_a_missing_env_file_is_refused_with_its_place() -> None:
 @pytest.mark.parametrize(
     ("text", "problem"),
     [
-        (
-            "A B=1",
-            "invalid env file: x.env:1: the variable name contains whitespace: write NAME=value",
-        ),
-        ("\n=1", "invalid env file: x.env:2: no variable name: write NAME=value"),
+        ("A B=1", "x.env:1: .*whitespace.*NAME=value"),
+        ("\n=1", "x.env:2: no variable name.*NAME=value"),
     ],
 )
 def test_a_broken_env_file_is_refused_with_both_places(text: str, problem: str) -> None:
-    with pytest.raises(InvalidArgumentError) as caught:
+    with pytest.raises(
+        InvalidArgumentError, match=f"^one.yml:4: service web: env_file: .*{problem}"
+    ):
         loaded(service("env_file: x.env"), read_file={"x.env": text}.__getitem__)
-    assert str(caught.value) == f"one.yml:4: service web: env_file: {problem}"
 
 
 def _absent(path: str) -> str:

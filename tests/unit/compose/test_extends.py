@@ -1,5 +1,6 @@
 """Services that extend others, and files that include others."""
 
+import re
 from collections.abc import Mapping
 
 import pytest
@@ -162,9 +163,9 @@ def test_the_same_may_be_declared_twice() -> None:
 
 def test_two_included_files_are_not_merged() -> None:
     files = {name: f"services: {{web: {{image: {name}}}}}" for name in ("a.yml", "b.yml")}
-    assert refusal({"main": "include: [a.yml, b.yml]", **files}).startswith(
-        "deploy/stack.yml:1: include: services.web is declared differently in two included files"
-    )
+    said = refusal({"main": "include: [a.yml, b.yml]", **files})
+    assert said.startswith("deploy/stack.yml:1: include: services.web ")
+    assert "two included files" in said
 
 
 INCLUDED = {
@@ -219,9 +220,9 @@ def test_the_including_files_change_an_included_service(texts: tuple[str, ...]) 
     ["git://a.test/b.git#main", "https://me:pw@a.test/b.git", "git@a.test:b.git", "oci://a.test/b"],
 )
 def test_a_remote_file_is_not_called_missing(address: str) -> None:
-    cause = f"swarmd does not fetch Compose files such as {address.replace('me:pw@', '')}: put a"
-    assert cause in refusal({"main": f"include: ['{address}']"})
+    cause = f"does not fetch .* {re.escape(address.replace('me:pw@', ''))}:"
+    assert re.search(cause, refusal({"main": f"include: ['{address}']"}))
     extending = f"services: {{a: {{extends: {{file: '{address}', service: b}}}}}}"
-    assert cause in refusal({"main": extending})
+    assert re.search(cause, refusal({"main": extending}))
     with pytest.raises(InvalidArgumentError, match=cause):
         find(Asked(files=[address]), {}, pytest.fail)

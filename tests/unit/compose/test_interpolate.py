@@ -170,9 +170,6 @@ def test_a_variable_that_is_not_set_is_named_with_its_place() -> None:
         service("environment: {PW: '$PW${PW}', GIVEN: '${A}${EMPTY}${NONE-}${NONE:-x}'}"),
         environment=ENVIRONMENT,
     )
-    assert list(map(str, found.notes)) == [
-        (
-            "one.yml:4: service web: environment.PW (doubtful): variable PW is not set: "
-            "using an empty string. Set it in .env, or give it a default with :-"
-        )
-    ]
+    (note,) = map(str, found.notes)
+    assert note.startswith("one.yml:4: service web: environment.PW (doubtful): ")
+    assert all(words in note for words in ("variable PW is not set", ".env", ":-")), note

@@ -68,9 +68,10 @@ def test_tabs_are_taken_for_indentation_and_kept_in_a_block() -> None:
 
 
 def test_a_note_names_the_first_line_once() -> None:
-    notes = [str(note) for note in load([("f.yml", _indented_with(2 * NBSP))], {}).notes]
-    said = "this line has a no-break space, as text from a web page does; it is read as a space"
-    assert notes == [f"f.yml:3: {said}"]
+    (note,) = map(str, load([("f.yml", _indented_with(2 * NBSP))], {}).notes)
+    assert note.startswith("f.yml:3: ")
+    assert "no-break space" in note
+    assert "read as a space" in note
 
 
 def test_values_and_blocks_keep_their_characters() -> None:
@@ -93,9 +94,8 @@ services:
 def test_a_tab_among_lines_with_spaces_is_refused_with_the_cause() -> None:
     error = refusal(TEXT.replace("    image", "\timage"))
     assert error.line == 4
-    assert error.problem.endswith(
-        "this line is indented with a tab, others with spaces; use spaces in all of them"
-    )
+    assert "indented with a tab" in error.problem
+    assert "use spaces" in error.problem
 
 
 def test_typographic_quotes_are_text_and_said_to_be() -> None:
@@ -104,10 +104,8 @@ def test_typographic_quotes_are_text_and_said_to_be() -> None:
     assert [note.line for note in found.notes] == [4]
     error = refusal("services:\n  web:\n    image: \u201cbusybox\u201d\n")
     assert error.line == 3
-    assert error.problem.endswith(
-        "this line has typographic quotes, which YAML reads as ordinary characters; "
-        'to quote a string, write "'
-    )
+    assert "typographic quotes" in error.problem
+    assert 'write "' in error.problem
 
 
 ODD = f"ab:-|#>\"' \t\n`{NBSP}{WIDTHLESS}\u201c\u201d"

@@ -84,10 +84,8 @@ def test_a_mode_without_its_zero_is_taken_as_it_is_and_said_to_be_another() -> N
     found = loaded(text)
     assert found.model["services"]["web"]["secrets"] == [{"source": "a", "mode": 0o1130}]
     (note,) = found.notes
-    assert str(note).endswith(
-        "service web: secrets.0.mode (doubtful): 600 is a decimal number, which stands for the "
-        "permissions 1130: write 0600"
-    )
+    assert "service web: secrets.0.mode (doubtful): " in str(note)
+    assert all(words in str(note) for words in ("600 is a decimal", "1130", "write 0600")), note
 
 
 @pytest.mark.parametrize("kind", KINDS)

@@ -132,7 +132,7 @@ def test_the_first_plan_says_how_a_copy_keeps_its_mode(
     file.chmod(mode)
     top = {section: TOKEN["secrets"]}
     made = plan(folder, top=top, a={section: ["token"]})
-    assert f"./keys/token gets mode 444 in place of {mode:o}, so {effect}" in list_notes(made)
+    assert re.search(f"./keys/token .*mode 444 .* {mode:o}.*{effect}", list_notes(made))
     deployed = make_swarm(made.specs(made.files.loaded).services)
     assert list_notes(plan(folder, deployed, top, a={section: ["token"]})) == ""
 
@@ -275,7 +275,7 @@ def test_folders_below_home_that_one_service_has_apart_stay_so(folder: Path) -> 
     deployed = specs_of(plan(folder, make_swarm(engine="20.10"), a=mounts))
     made = plan(folder, make_swarm(deployed), a=mounts)
     assert specs_of(made) == deployed
-    assert "~/web/cron is a volume of its own, whose files ~/web does not show" in list_notes(made)
+    assert re.search(r"~/web/cron .*volume of its own.* ~/web ", list_notes(made))
 
 
 def test_a_service_on_all_nodes_cannot_have_a_part(folder: Path) -> None:

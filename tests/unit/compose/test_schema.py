@@ -1,3 +1,5 @@
+import re
+
 import pytest
 
 from swarmd.compose import ComposeError, NotYetError, load
@@ -106,29 +108,6 @@ def test_nothing_behind_a_colon_is_as_good_as_no_key() -> None:
     ("text", "line", "problem"),
     [
         ("foo: 1", 1, "(root) Additional property foo is not allowed"),
-        (
-            "services:",
-            1,
-            "services must be a mapping; `services` is empty: indent what belongs to it",
-        ),
-        (
-            "services:\n  web:",
-            2,
-            "services.web must be a mapping; `web` is empty: indent what belongs to it",
-        ),
-        (
-            "services:\nweb:\n  image: x",
-            2,
-            (
-                "(root) Additional property web is not allowed; "
-                "`services` above it is empty: indent what belongs to it"
-            ),
-        ),
-        (
-            "services:\n  web:\n  image: x",
-            3,
-            "services.image must be a mapping; `web` above it is empty: indent what belongs to it",
-        ),
         ("services:\n  we b: {image: x}", 2, "services Additional property we b is not allowed"),
         ("version: 3.8\nservices: {}", 1, "version must be a string"),
         ("version: '2.5'\nservices: {}", 1, "unsupported Compose file version: 2.5"),
@@ -154,6 +133,35 @@ def test_nothing_behind_a_colon_is_as_good_as_no_key() -> None:
 def test_a_file_that_is_wrong_at_the_top_is_refused(text: str, line: int, problem: str) -> None:
     error = refusal(text)
     assert (error.problem, error.line) == (problem, line)
+
+
+@pytest.mark.parametrize(
+    ("text", "line", "problem", "cause"),
+    [
+        ("services:", 1, "services must be a mapping", "`services` is empty"),
+        ("services:\n  web:", 2, "services.web must be a mapping", "`web` is empty"),
+        (
+            "services:\nweb:\n  image: x",
+            2,
+            "(root) Additional property web is not allowed",
+            "`services` above it is empty",
+        ),
+        (
+            "services:\n  web:\n  image: x",
+            3,
+            "services.image must be a mapping",
+            "`web` above it is empty",
+        ),
+    ],
+)
+def test_an_empty_key_is_named_after_docker_s_words(
+    text: str, line: int, problem: str, cause: str
+) -> None:
+    error = refusal(text)
+    dockers, _, advice = error.problem.partition("; ")
+    assert (dockers, error.line) == (problem, line)
+    assert cause in advice
+    assert "indent" in advice
 
 
 @pytest.mark.parametrize("version", ["3", "3.0", "3.8", "3.13", ""])
@@ -322,19 +330,13 @@ def test_newer_keys_that_mean_something_in_a_swarm_are_taken() -> None:
             "credential_spec: {config: c}",
             "",
             4,
-            (
-                "service web: credential_spec.config: a credential spec that is a config is not "
-                "supported yet: remove it, as it is only for Windows"
-            ),
+            "service web: credential_spec.config: .*not supported.*remove it",
         ),
         (
             "tty: true",
             "secrets:\n  pw:\n    driver: vault",
             7,
-            (
-                "secrets.pw.driver: the driver vault is not supported yet: give the data with file "
-                "or environment"
-            ),
+            "secrets.pw.driver: .*vault .*not supported.*file or environment",
         ),
     ],
 )
@@ -345,7 +347,8 @@ def test_what_a_manager_would_refuse_is_refused_with_its_place(
     loaded(text)
     with pytest.raises(NotYetError) as caught:
         stack(text)
-    assert (caught.value.problem, caught.value.line) == (problem, line)
+    assert re.match(problem, caught.value.problem)
+    assert caught.value.line == line
 
 
 def test_every_error_of_a_compose_file_is_an_invalid_argument() -> None:

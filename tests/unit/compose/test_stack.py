@@ -229,13 +229,9 @@ def test_data_that_the_cluster_may_refuse_is_sent_before_anything_is_made() -> N
 def test_a_missing_external_secret_is_refused_with_the_command_that_makes_it() -> None:
     with pytest.raises(ComposeError) as caught:
         _plan(stack(PAYLOADS), [])
-    assert (caught.value.line, caught.value.problem) == (
-        6,
-        (
-            'secret "cert" is declared as external, but could not be found. You need to create it '
-            "before the stack is deployed: swarmd secret create cert FILE"
-        ),
-    )
+    assert caught.value.line == 6
+    assert 'secret "cert" is declared as external' in caught.value.problem
+    assert caught.value.problem.endswith("swarmd secret create cert FILE")
 
 
 def test_an_unknown_way_to_resolve_images_is_refused() -> None:

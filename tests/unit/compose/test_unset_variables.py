@@ -83,5 +83,7 @@ def test_the_content_of_a_config_counts(tmp_path, monkeypatch) -> None:
         with monkeypatch.context() as patch:
             patch.setenv("DB_PASSWORD", "hush")
             shop.ok(up)
-        assert "config app: variable DB_PASSWORD is not set, which would blank" in shop(up).err
+        refusal = shop(up).err
+        assert "config app: variable DB_PASSWORD is not set" in refusal
+        assert "would blank" in refusal
         assert shop.state()["shop_app"] == b"password=hush"

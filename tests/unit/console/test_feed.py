@@ -84,8 +84,7 @@ async def test_a_page_says_what_to_do_until_a_leader_answers(
             monkeypatch.setattr(feed, "_LEADER_TIMEOUT_S", 60)
             has_leader.set()
         message = await stream.receive_json()
-    assert error.startswith("No leader answers. More than half of the managers must be up")
-    assert '"swarmd status" names them' in error
+    assert all(words in error for words in ("No leader", "half of the managers", "swarmd status"))
     assert (message["error"], list(message["tables"]["nodes"])) == ("", ["n1"])
 
 

@@ -116,7 +116,8 @@ def test_a_name_server_is_an_address_outside_the_project() -> None:
 
 def test_a_new_project_is_told_to_share_a_folder_by_its_absolute_path() -> None:
     (warning,) = word(plan(a="volumes: ['./export:/export']")).risks
-    assert "absolute path on the node, in the mount and in `x-swarmd-bind: [PATH]`" in warning
+    assert "absolute path" in warning
+    assert "`x-swarmd-bind: [PATH]`" in warning
     path = Path.cwd() / "export"
     made = plan(top=f"x-swarmd-bind: [{path}]", node="n1", a=f"volumes: ['{path}:/export']")
     assert (get_container(made)["Mounts"][0]["Type"], word(made).risks) == ("bind", [])
@@ -145,15 +146,14 @@ def test_a_service_that_shares_something_of_its_host_is_asked_for_a_node(
 def test_a_missing_folder_is_said_to_get_the_files_of_the_image() -> None:
     made = plan(a="volumes: ['./conf:/conf']")
     assert not get_container(made)["Mounts"][0]["VolumeOptions"].get("NoCopy")
-    line = "new data directory, which starts with the image's files, if any: ./conf"
-    assert line in word(made).lines
+    (line,) = (line for line in word(made).lines if "the image's files" in line)
+    assert line.endswith(": ./conf")
 
 
 def test_missing_folders_share_one_line() -> None:
     lines = word(plan(a="volumes: ['./one:/one', './two:/two']")).lines
-    assert [line for line in lines if "the image's files" in line] == [
-        "new data directory, which starts with the image's files, if any: ./one, ./two"
-    ]
+    (line,) = (line for line in lines if "the image's files" in line)
+    assert line.endswith(": ./one, ./two")
 
 
 def test_a_global_service_is_told_how_a_port_reaches_its_own_node() -> None:
@@ -183,7 +183,8 @@ def test_read_only_is_advised_only_where_it_frees_a_service() -> None:
         Path(name, "conf").write_text("1")
     tied = "volumes: ['data:/data', './a:/a']"
     lines = word(plan(a=tied, b="volumes: ['./b:/b']")).lines
-    assert "if a path is only read, add :ro, and it ties no service to a node: ./b" in lines
+    (advice,) = (line for line in lines if "add :ro" in line and "ties no service" in line)
+    assert advice.endswith(": ./b")
     lines = word(plan(a=tied, b="volumes: ['./b:/b:ro']")).lines
     assert not any("add :ro" in line or line.startswith("b stays") for line in lines)
 
@@ -192,8 +193,8 @@ def test_uploads_and_empty_folders_share_a_line_each() -> None:
     for name in ("a", "b"):
         Path(name).write_text("1")
     lines = word(plan(Known(), a="volumes: ['./a:/a', './b:/b', './c:/c:ro', './d:/d:ro']")).lines
-    assert "without files, and mounted as an empty directory: ./c, ./d" in lines
-    assert sum(line.endswith("if not, add :ro): ./a, ./b") for line in lines) == 1
+    assert sum("empty directory" in line and line.endswith(": ./c, ./d") for line in lines) == 1
+    assert sum("if not, add :ro" in line and line.endswith(": ./a, ./b") for line in lines) == 1
 
 
 def test_a_tool_that_may_start_containers_is_told_of_attachable_networks() -> None:

@@ -1,5 +1,6 @@
 """The plan says each thing once, in the file's names, and with a remedy that works."""
 
+import re
 from dataclasses import replace
 from pathlib import Path
 from typing import cast
@@ -34,13 +35,13 @@ def list_host_warnings(made: Plan) -> list[str]:
 
 
 def test_one_warning_names_all_that_use_their_host_and_its_remedies_end_it() -> None:
-    assert list_host_warnings(plan(api=GATEWAY, exporter=PROC, web="")) == [
-        (
-            "These services use their host, but the swarm picks their node: api (host-gateway), exporter "
-            "(/proc). To choose the host, add `node.hostname==NODE` to deploy.placement.constraints "
-            "of api, exporter. To watch every host instead, give exporter `deploy.mode: global`"
-        )
-    ]
+    (warning,) = list_host_warnings(plan(api=GATEWAY, exporter=PROC, web=""))
+    assert "api (host-gateway), exporter (/proc)" in warning
+    assert "web" not in warning
+    assert re.search(
+        r"`node.hostname==NODE` .*deploy.placement.constraints .*api, exporter", warning
+    )
+    assert "give exporter `deploy.mode: global`" in warning
     for remedy in (PINNED, "deploy: {mode: global}"):
         assert not list_host_warnings(
             plan(api=f"{GATEWAY}, {PINNED}", exporter=f"{PROC}, {remedy}")

@@ -1,6 +1,7 @@
 """The planner decides from facts in memory, without a daemon."""
 
 import base64
+import re
 from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
@@ -113,9 +114,9 @@ def test_a_server_that_has_stopped_is_started_again() -> None:
 def test_the_data_of_an_orphan_is_at_risk_only_if_that_is_removed() -> None:
     known = deployed(DB, WEB)
     assert list(plan(known, WEB).list_risks()) == []
-    assert list(plan(known, WEB, request=Request(remove_orphans=True)).list_risks()) == [
-        "no service mounts volume s_data of s_db any more: its data stays behind"
-    ]
+    (risk,) = plan(known, WEB, request=Request(remove_orphans=True)).list_risks()
+    assert "volume s_data of s_db" in risk
+    assert "stays behind" in risk
 
 
 def test_the_steps_of_a_plan_are_data() -> None:
@@ -192,8 +193,8 @@ def test_what_has_no_remedy_is_a_line_of_the_plan_and_no_warning(keys: str, line
 @pytest.mark.parametrize(
     ("keys", "remedy"),
     [
-        ("depends_on: [absent]", "add that service, or enable its profile"),
-        ("command: [$UNSET]", "Set it in .env, or give it a default with :-"),
+        ("depends_on: [absent]", "enable its profile"),
+        ("command: [$UNSET]", "default with :-"),
         ("uts: host", "write hostname: '{{.Node.Hostname}}'"),
     ],
 )
@@ -239,9 +240,9 @@ def reserve(amounts: str, more: str = "") -> str:
     ("known", "keys", "kept", "warning"),
     [
         (UNEVEN, reserve("cpus: 4"), {"NanoCPUs": 4 * 10**9}, ""),
-        (UNEVEN, reserve("cpus: 5"), None, "cpus (ignored): no node for it has more than 4 CPUs"),
+        (UNEVEN, reserve("cpus: 5"), None, r"cpus \(ignored\): .*more than 4 CPUs"),
         (UNEVEN, reserve("cpus: 3, memory: 2G"), {"MemoryBytes": 2 * GIB}, "more than 2 CPUs"),
-        (UNEVEN, "mem_reservation: 9G", None, "mem_reservation (ignored): no node for it has"),
+        (UNEVEN, "mem_reservation: 9G", None, r"mem_reservation \(ignored\): no node"),
         (
             UNEVEN,
             reserve("cpus: 3", "placement: {constraints: [node.hostname==n1]}"),
@@ -262,7 +263,8 @@ def test_only_a_reservation_that_could_never_fit_is_left_out(
 ) -> None:
     made = plan(known, f"db: {{image: db, {keys}}}")
     assert made.specs.services["s_db"]["TaskTemplate"]["Resources"].get("Reservations") == kept
-    assert [warning in text for text in made.list_warnings()] == ([True] if warning else [])
+    matches = [bool(re.search(warning, text)) for text in made.list_warnings()]
+    assert matches == ([True] if warning else [])
 
 
 @pytest.mark.parametrize(

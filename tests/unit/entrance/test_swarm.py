@@ -1,6 +1,7 @@
 """The floating address, the health path and open requests in a simulated swarm."""
 
 import json
+import re
 from types import SimpleNamespace
 
 import pytest
@@ -172,16 +173,17 @@ def test_an_address_that_cannot_work_is_refused(shop, world):
     world.segment.strangers["10.77.0.1"] = "02:00:00:00:00:01"
     world.segment.routers["h3"].is_missing = True
     for address, words in {
-        "10.77.0.1": "on h1, h2, 10.77.0.1 is in use by the machine with the MAC address 02:",
+        "10.77.0.1": "h1, h2, 10.77.0.1 is in use .*02:00:00:00:00:01",
         "10.77.0.12": "is the address of node h2",
-        "10.77.0.255": "broadcast address of 10.77.0.0/24: choose a free one from 10.77.0.1 to",
+        "10.77.0.255": "broadcast address of 10.77.0.0/24.* from 10.77.0.1 to",
         "10.77.0.0": "is the network address of 10.77.0.0/24",
         "192.0.2.10": "in the network of no node",
-        ADDRESS: "on h3, keepalived is not installed: install the package keepalived",
+        ADDRESS: "h3.*install the package keepalived",
         **dict.fromkeys((f"{ADDRESS}/24", "fd00::1", "127.0.0.2", "a}"), "write one IPv4 address"),
     }.items():
         ran = shop(f"{SET} {address}")
-        assert (bool(ran.code), words in ran.err) == (True, True), ran
+        assert ran.code, ran
+        assert re.search(words, ran.err), ran
     assert "swarmd.floating-address" not in shop.view.cluster.spec.labels
 
 

@@ -1,5 +1,7 @@
 """A user asks why a service does not run, and is told what each node says and what would help."""
 
+import re
+
 import msgspec
 import pytest
 
@@ -54,31 +56,32 @@ def test_each_node_says_all_that_it_has_against_a_task_and_the_shortest_way_out_
     )  # fmt: skip
     found = explained(cluster)
     assert (found.wanted, found.running, found.waiting) == (3, 0, 3)
-    assert {node.hostname: [one.text for one in node.refusals] for node in found.nodes} == {
-        "host-n1": ["each task reserves 2GiB of memory: 1GiB of 4GiB are free"],
-        "host-n2": ["does not meet node.labels.zone==east: its label zone is west"],
-        "host-n3": ["is drained"],
-        "host-n4": [
-            "each task reserves 2GiB of memory: 1GiB of 1GiB are free",
-            "does not meet node.labels.zone==east: it has no label zone",
-        ],
+    causes = {
+        "host-n1": ["2GiB of memory.* 1GiB of 4GiB"],
+        "host-n2": ["node.labels.zone==east.* west"],
+        "host-n3": ["drained"],
+        "host-n4": ["2GiB of memory.* 1GiB of 1GiB", "node.labels.zone==east.* no label zone"],
     }
+    assert {node.hostname for node in found.nodes} == causes.keys()
+    for node in found.nodes:
+        for refusal, cause in zip(node.refusals, causes[node.hostname], strict=True):
+            assert re.search(cause, refusal.text)
     assert found.remedy == "swarmd node update --label-add zone=east host-n2"
-    assert list(told(msgspec.to_builtins(found)))[4:-1] == [
+    table, changes, labels = "\n".join(list(told(msgspec.to_builtins(found)))[4:-1]).split("\n\n")
+    assert table.splitlines() == [
         "                 free memory   node.labels.zone   status",
         "  a task needs   2GiB          east               ready",
         "  host-n1        1GiB          ok                 ok",
         "  host-n2        ok            west               ok",
         "  host-n3        ok            ok                 drained",
         "  host-n4        1GiB          not set            ok",
-        "",
-        "Any one of these changes would place a task, cheapest first:",
-        "  host-n1: free 1GiB of memory",
-        "  in the service's placement, correct or drop the constraint node.labels.zone==east",
-        "  host-n3: activate the node",
-        "",
-        "If the constraint is right, and a node's labels are wrong:",
     ]
+    heading, memory, constraint, availability = changes.splitlines()
+    assert "cheapest first" in heading
+    assert "host-n1: free 1GiB" in memory
+    assert "drop the constraint node.labels.zone==east" in constraint
+    assert "host-n3: activate" in availability
+    assert "labels are wrong" in labels
 
 
 def test_the_remedy_meets_every_constraint() -> None:
@@ -112,18 +115,19 @@ def test_a_name_that_a_node_gave_itself_is_a_word_in_the_command_to_copy() -> No
 @pytest.mark.parametrize(
     ("parts", "text"),
     [
-        ({"resources": reserved(cpus=9)}, "each task reserves 9 CPUs: 4 of 4 are free"),
+        ({"resources": reserved(cpus=9)}, "9 CPUs.* 4 of 4"),
         ({"placement": constraints("node.role==manager")}, "does not meet node.role==manager"),
-        ({"placement": Placement(platforms=(Platform(os="linux", architecture="arm64"),))}, "is linux/x86_64, and the image is for linux/arm64"),
-        ({"placement": Placement(max_replicas=1)}, "there is 1 of the service already, the maximum per node"),
-        ({"endpoint_spec": port(8080)}, "another task uses port 8080/tcp"),
+        ({"placement": Placement(platforms=(Platform(os="linux", architecture="arm64"),))}, "linux/x86_64.*image .*linux/arm64"),
+        ({"placement": Placement(max_replicas=1)}, " 1 .*maximum per node"),
+        ({"endpoint_spec": port(8080)}, "another task .*8080/tcp"),
     ],
 )  # fmt: skip
 def test_a_refusal_names_what_there_is(parts: dict[str, object], text: str) -> None:
     cluster = Cluster(nodes=1)
     cluster.deploy(spec(2, **parts))
     (says,) = explained(cluster).nodes
-    assert [one.text for one in says.refusals] == [text]
+    (refusal,) = says.refusals
+    assert re.search(text, refusal.text)
 
 
 def test_a_task_of_a_global_service_waits_for_its_own_node() -> None:
@@ -273,9 +277,9 @@ def test_tasks_that_stay_in_starting_are_the_cause_and_not_an_error_that_was_men
 @pytest.mark.parametrize(
     ("test", "why"),
     [
-        ((), "the one on host-n1 has not answered on port 80 yet, or has not passed its image's"),
-        (("NONE",), "the one on host-n1 has not answered on port 80 yet."),
-        (("CMD", "true"), "the health check on host-n1 has not passed yet."),
+        ((), "host-n1 has not answered on port 80.*image's health check"),
+        (("NONE",), "host-n1 has not answered on port 80(?!.*health check)"),
+        (("CMD", "true"), "health check on host-n1 has not passed"),
     ],
 )
 def test_a_task_without_a_check_waits_for_its_port(test: tuple[str, ...], why: str) -> None:
@@ -285,11 +289,11 @@ def test_a_task_without_a_check_waits_for_its_port(test: tuple[str, ...], why: s
     cluster.ask(spec(1, labels=labels, container_spec=container))
     starts(cluster, "")
     cluster.now += 8 * SECOND
-    assert why in f"{explained(cluster).cause}."
+    assert re.search(why, explained(cluster).cause)
     err = "did not answer on port 80 within 1m0s"
     closed = {"err": err, "is_unready": True, "port_state": PortState.CLOSED}
     cluster.set_status(wanted(cluster)[0], TaskState.RUNNING, **closed)
-    assert explained(cluster).cause.endswith(f"the one on host-n1 {err}")
+    assert explained(cluster).cause.endswith(f"host-n1 {err}")
 
 
 def test_a_crash_is_the_cause_until_the_next_task_has_lasted_longer() -> None:

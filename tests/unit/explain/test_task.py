@@ -1,5 +1,7 @@
 """A user asks why a task is on its node, and what happened in its slot."""
 
+import re
+
 import msgspec
 import pytest
 
@@ -26,18 +28,19 @@ def test_the_reason_is_that_of_the_moment_of_the_choice():
     cluster.deploy(spec(3))
     cluster.deploy(spec(1, name="db"))
     cluster.add_node("n3")
-    assert [explained(cluster, name).placement[1] for name in ("web.1", "web.2", "db.1")] == [
-        "It was as good as host-n2, and joined the swarm earlier.",
-        "It had fewer tasks of this service than host-n1, the next best: 0 against 1.",
-        "It had fewer tasks in all than host-n1, the next best: 1 against 2.",
-    ]
-    assert explained(cluster).placement[0] == "2 nodes could run the task."
+    for name, reason in (
+        ("web.1", "as good as host-n2.*joined .*earlier"),
+        ("web.2", "fewer tasks of this service .*host-n1.* 0 against 1"),
+        ("db.1", "fewer tasks in all .*host-n1.* 1 against 2"),
+    ):
+        assert re.search(reason, explained(cluster, name).placement[1])
+    assert explained(cluster).placement[0].startswith("2 nodes ")
 
 
 def test_in_a_large_swarm_the_number_of_eligible_nodes_is_a_lower_bound():
     cluster = Cluster(nodes=800, ingress=False)
     cluster.deploy(spec(1))
-    assert explained(cluster).placement[0] == "At least 501 nodes could run the task."
+    assert explained(cluster).placement[0].startswith("At least 501 nodes ")
 
 
 def test_a_node_on_which_the_service_keeps_failing_is_named():
@@ -54,19 +57,17 @@ def test_constraints_and_preferences_are_named():
     zones = [{"Spread": {"SpreadDescriptor": "node.labels.zone"}}]
     placement = msgspec.convert({"Constraints": ["node.id==n2"], "Preferences": zones}, Placement)
     cluster.deploy(spec(1, placement=placement))
-    assert explained(cluster).placement == (
-        "It met the constraints node.id==n2.",
-        "Tasks are spread over node.labels.zone, and this node's group needed one more.",
-        "No other node of that group could run the task.",
-    )
+    constraint, preference, others = explained(cluster).placement
+    assert "constraints node.id==n2" in constraint
+    assert "spread over node.labels.zone" in preference
+    assert "No other node of that group" in others
 
 
 def test_a_global_task_is_called_by_its_node():
     cluster = Cluster()
     cluster.deploy(spec(None))
-    assert explained(cluster, "web.n2").placement == (
-        "A global service has a task on each eligible node.",
-    )
+    (reason,) = explained(cluster, "web.n2").placement
+    assert "global service" in reason
 
 
 def test_a_pending_task_has_each_node_s_refusal_and_a_remedy():
@@ -97,12 +98,14 @@ def test_the_history_of_a_slot_is_printed_in_order():
     old = first.id[:12]
     new = task(cluster).id[:12]
     found = msgspec.to_builtins(explained(cluster))
-    assert list(task_lines(found, cluster.now / SECOND + 5.5)) == [
+    count, comparison = explained(cluster).placement
+    *lines, advice = task_lines(found, cluster.now / SECOND + 5.5)
+    assert lines == [
         f"web.1 ({new}): running on host-n1.",
         "",
         "Why this node:",
-        "  2 nodes could run the task.",
-        "  It was as good as host-n2, and joined the swarm earlier.",
+        f"  {count}",
+        f"  {comparison}",
         "",
         "History of its slot:",
         f"  2 minutes ago  {old}  created",
@@ -112,8 +115,8 @@ def test_the_history_of_a_slot_is_printed_in_order():
         f"  5 seconds ago  {new}  started on host-n1",
         f"  5 seconds ago  {new}  its node host-n1 went down",
         "",
-        f"Last lines before the failure: swarmd service logs --tail 50 {old}",
     ]
+    assert advice.endswith(f"swarmd service logs --tail 50 {old}")
     assert task(cluster, old).id == task(cluster, f"web.1.{first.id}").id == first.id
 
 

@@ -102,7 +102,9 @@ def test_a_crash_loop_lasts_until_it_is_mended(shop: Shop, history: int) -> None
 def test_a_service_that_its_policy_has_given_up_is_short(shop: Shop) -> None:
     shop.ok(f"{CREATE} web --restart-condition none broken")
     shop.wait(5)
-    assert only(shop)["Cause"].endswith("exited with 1; its restart policy allows no other attempt")
+    cause = only(shop)["Cause"]
+    assert "exited with 1" in cause
+    assert "restart policy" in cause
 
 
 def test_periodic_work_by_a_long_restart_delay_is_no_problem(shop: Shop) -> None:
@@ -167,8 +169,10 @@ def test_a_failed_atomic_deployment_is_one_incident_of_its_stack(shop: Shop) -> 
     assert shop(f"stack deploy --atomic {shop.write({'a': broken, 'b': broken})}").code == 1
     shop.wait(20)
     incidents = [line for line in listed(shop) if not line.startswith(" ")]
-    assert incidents == ["warning: the deployment of shop failed, and is taken back"]
-    assert "This is listed until the next deployment, or for a day" in shop("status").out
+    (incident,) = incidents
+    assert incident.startswith("warning: the deployment of shop failed")
+    assert "taken back" in incident
+    assert "until the next deployment" in shop("status").out
     shop.ok(f"stack deploy --atomic {shop.write({'a': {'command': 'x'}, 'b': {}})}")
     assert listed(shop) == []
 

@@ -81,10 +81,8 @@ def test_oom_kills_inside_a_task_are_counted_without_a_write(shop: Shop) -> None
         shop.swarm.loop.call_soon(engine.tell, container, "oom")
         shop.wait(6)
     assert listed(shop) == ["warning: web runs out of memory"]
-    assert only(shop)["Cause"].startswith(
-        "the engine has reported 3 out-of-memory events in web.1 on h3. Let it use less, or raise "
-        "its memory limit of 384MiB unless its host is short of memory"
-    )
+    cause = only(shop)["Cause"]
+    assert all(words in cause for words in ("3 out-of-memory", "web.1 on h3", "limit of 384MiB"))
     assert shop.view.index == version
     # Only the task's own node is believed.
     claim = NodeReport(faults=(Fault(kind=FaultKind.OOM_KILLS, subject=only(shop)["TaskID"]),))

@@ -1,6 +1,7 @@
 """What rendered Helm charts and the output of `kubectl get` contain."""
 
 import json
+import re
 from pathlib import Path
 from typing import Any
 
@@ -26,10 +27,9 @@ def test_ports_are_mapped_and_a_conflict_gets_a_step() -> None:
     found, stack = imported(app(), headless, service("x", 80, 8080), service("y", 80, 9090))
     assert found["a"]["deploy"]["labels"] == {"swarmd.port-map": "80:8080"}
     assert "endpoint_mode" not in found["a"]["deploy"]
-    assert stack.steps == [
-        "Point clients of y:80 at port 9090 of tasks.y.",
-        "Point clients that need all addresses of all at tasks.all.",
-    ]
+    conflict, addresses = stack.steps
+    assert re.search(r"y:80 .*port 9090 of tasks\.y", conflict)
+    assert re.search(r"all addresses .*tasks\.all", addresses)
 
 
 @pytest.mark.parametrize(
@@ -101,7 +101,8 @@ def test_variables_expand_secrets_and_fields_of_the_pod() -> None:
     found, stack = imported(app("a", container), manifest("Secret", "s", stringData={"k": "pw"}))
     assert stack.files["a.env"] == b"PW=pw\nURL=u:pw@{{.Task.Name}}/$(PW)$(X)\n"
     assert found["a"]["command"] == ["$$(URL)", "2"]
-    assert stack.steps == ["Replace the reference to URL in a: let a shell expand the variable."]
+    (step,) = stack.steps
+    assert re.search(r"URL in a\b.*shell", step)
 
 
 def test_different_secrets_come_from_different_variables_of_the_shell() -> None:

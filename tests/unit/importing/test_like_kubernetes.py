@@ -60,7 +60,9 @@ def test_a_part_of_a_volume_that_cannot_be_chosen_gets_a_step() -> None:
     mount = {"name": "v", "mountPath": "/logs", "subPathExpr": "$(POD)"}
     volume = {"name": "v", "hostPath": {"path": "/var/log"}}
     stack = imported(app(container={"volumeMounts": [mount]}, volumes=[volume]))[1]
-    assert stack.steps == ["Check the mount at /logs of a: it now shows the whole volume."]
+    (step,) = stack.steps
+    assert "/logs of a" in step
+    assert "whole volume" in step
 
 
 def test_variables_are_expanded_in_a_probe() -> None:

@@ -99,8 +99,9 @@ def database() -> dict[str, Any]:
     ],
 )
 def test_a_service_of_one_pod_gets_a_step(selector: dict[str, str]) -> None:
-    steps = imported(database(), service("primary", 80, 80, selector=selector))[1].steps
-    assert steps == ["Point clients of primary at db-1, with the port of the container."]
+    (step,) = imported(database(), service("primary", 80, 80, selector=selector))[1].steps
+    assert "primary at db-1" in step
+    assert "port of the container" in step
 
 
 def test_the_claim_of_a_stateful_set_gets_a_step() -> None:

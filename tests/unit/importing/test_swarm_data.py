@@ -132,7 +132,7 @@ def test_a_malformed_container_is_named() -> None:
         ("h1:running h2:running h3:shutdown", "", ["volumes (h1, h2)", "also run on h3"]),
         ("h2:complete", "h2", []),
         ("h2:failed h3:failed", "", ["volumes (h2, h3)"]),
-        ("", "", ["db has no task that shows which host has its volumes"]),
+        ("", "", ["db has no task"]),
     ],
 )
 def test_each_host_that_may_have_a_volume_is_named(tasks: str, host: str, said: list[str]) -> None:

@@ -37,7 +37,9 @@ async def test_calls_at_a_host_that_leads_no_more_fail_at_once() -> None:
         assert await end.receive() == methods.RPC
         await end.receive()
         links.drop(THERE)
-        assert await asking == f"no answer to {methods.JOIN}: the connection was closed at this end"
+        outcome = await asking
+        assert f"no answer to {methods.JOIN}" in outcome
+        assert "closed at this end" in outcome
         links.drop(THERE)
 
 

@@ -54,11 +54,12 @@ def test_a_good_canary_is_promoted_after_its_time_without_a_reload(shop: Shop):
     began = shop.swarm.loop.now
     starts = [proxy.starts for proxy in proxies(shop)]
     said = shop.ok(UPDATE)
-    assert "canary gets 10% of requests for 1m0s, until its verdict" in said
+    assert "10% of requests for 1m0s" in said
     assert shop.swarm.loop.now - began > 60
     assert (images(shop), [proxy.starts for proxy in proxies(shop)]) == ([NEW, NEW], starts)
     for text in (said, shop.ok("history"), shop.ok("service explain shop_web")):
-        assert "the canaries did as well as the old tasks (canaries: 0 of" in text
+        assert "did as well" in text
+        assert "(canaries: 0 of" in text
 
 
 @pytest.mark.parametrize("options", ["", "--atomic"])

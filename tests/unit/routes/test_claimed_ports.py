@@ -1,5 +1,7 @@
 """A port that a service's spec claims stays its own, also while none of its tasks runs."""
 
+import re
+
 import pytest
 
 from swarmd.model.task import FAILED_STATES
@@ -162,10 +164,10 @@ def test_a_new_service_does_not_take_the_port_of_the_routes(shop: Shop):
     for line in (create("edge", f"-p {HTTP}"), f"service update -d --publish-add {HTTPS} late"):
         refusal = shop(line)
         assert refusal.code == 1
-        assert "the swarm's routes answer there on h1, h2, h3" in refusal.err
+        assert "routes answer there on h1, h2, h3" in refusal.err
     assert list_ports(shop) == [BOTH] * 3
 
-    assert "give some nodes the label swarmd.proxy=no, and limit the service" in refusal.err
+    assert "swarmd.proxy=no" in refusal.err
     do(shop, "node update --label-add swarmd.proxy=no h1", create("edge", f"-p {HTTP} {ON_H1}"))
     assert (list_ports(shop), list_hosts(shop)) == ([(), BOTH, BOTH], ["h1"])
     assert list_failures(shop) == []
@@ -174,13 +176,11 @@ def test_a_new_service_does_not_take_the_port_of_the_routes(shop: Shop):
 def test_the_commands_name_the_service_that_has_the_port(shop: Shop):
     do(shop, create("edge", f"-p {HTTP} {ON_H1} --replicas 0"))
     created = shop(ROUTED)
-    assert "are not answered on port 80 of h1, where a service publishes" in created.err
+    assert re.search(r"not answered on port 80 of h1.*a service publishes", created.err)
     shop.wait(120)
-    cause = (
-        "routes are not answered on port 80: service edge publishes it, and may run on this node"
-    )
     for line in ("status", "route ls", "service explain web"):
-        assert cause in " ".join(shop(line).out.split()), line
+        said = " ".join(shop(line).out.split())
+        assert re.search(r"not answered on port 80.*service edge publishes", said), line
 
     do(shop, "node update --label-add swarmd.proxy=no h1", wait_s=60)
     assert "port 80" not in shop("status").out
@@ -203,11 +203,12 @@ def test_explain_names_another_program(shop: Shop):
     shop.swarm.world.machines[0].engine.list_host_ports = lambda: (80,)
     do(shop, create("edge", f"-p {HTTP} {ON_H1}"), wait_s=20)
     explanation = " ".join(shop("service explain edge").out.split())
-    assert "Another program on that host has the port: `ss -lntup sport = :80`" in explanation
+    assert "Another program" in explanation
+    assert "`ss -lntup sport = :80`" in explanation
 
 
 @pytest.mark.parametrize("port", [7953, 7954])
 def test_the_ports_of_the_resolver_and_the_relay_can_be_published_only_in_the_mesh(shop, port):
     refusal = shop(create("edge", f"-p mode=host,published={port},target=80"))
-    assert f"port {port}/tcp cannot be published in host mode: swarmd uses it" in refusal.err
+    assert re.search(f"port {port}/tcp .*host mode.*swarmd uses it", refusal.err)
     do(shop, create("edge", f"-p {port}:80"))

@@ -102,10 +102,11 @@ def test_4xx_count_only_if_nearly_all_answers_turn_into_them(new: int, old: int,
 
 def test_a_canary_that_is_in_doubt_or_asks_for_a_login_says_what_it_waits_for():
     text = judge(some(130, 24), some(21), is_due=True)[1]
-    assert text.startswith("the canaries may fail more often, so the verdict waits for more")
+    assert "may fail more often" in text
+    assert "waits for more" in text
     locked = Figures(requests=200, client_errors=200)
     verdict, text = judge(locked, some(200), is_due=True, may_be_login=True)
-    assert (verdict, "if that is a new login, promote them" in text) == (LITTLE, True)
+    assert (verdict, "new login" in text, "promote" in text) == (LITTLE, True, True)
     assert judge(locked, Figures(requests=20, client_errors=12), is_due=True)[0] is LITTLE
 
 

@@ -1,6 +1,7 @@
 """The homes and volume names that a take-over has added outlast the user's file, until they end them."""
 
 import json
+import re
 from pathlib import Path
 
 import pytest
@@ -108,10 +109,10 @@ def test_the_unedited_file_replaces_no_task_and_hears_what_is_kept(hosts):
         said = deploy(hosts)
         check_data(hosts)
         assert {one.id for one in hosts.view.tasks()} == tasks
-        assert "blog_db stays on the node with its data" in said
-        assert "blog_db keeps the order stop-first" in said
-        assert "blog_wiki keeps its volume at /pages, and stays on the node with it." in said
-        assert "blog_queue keeps its volume at /spool." in said
+        assert "blog_db stays on the node" in said
+        assert re.search(r"blog_db keeps .*stop-first", said)
+        assert re.search(r"blog_wiki keeps .*/pages.*stays on the node", said)
+        assert re.search(r"blog_queue keeps .*/spool(?!.*stays on the node)", said)
 
 
 @pytest.mark.parametrize("program", ["docker", "swarmd"])

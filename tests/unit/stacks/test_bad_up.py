@@ -1,5 +1,6 @@
 """A bad `swarmd up` leaves the site up, and a tag means what it means in Compose."""
 
+import re
 from typing import Any
 
 import pytest
@@ -299,14 +300,11 @@ def test_a_published_image_can_stand_in_for_a_build(shop: Shop) -> None:
         ("--build", {"pull_policy": "always"}, True),
     ):
         ran = run(shop, f"up --dry-run {flags}", web={"build": ".", **keys})
-        line = "built here, and changes too if its sources have changed: web"
-        assert (ran.code, line in ran.out, "+ service web: app:1" in ran.out) == (
-            2,
-            is_built,
-            not is_built,
-        ), ran
+        assert ran.code == 2, ran
+        assert bool(re.search(r"built here.*: web\n", ran.out)) == is_built, ran
+        assert ("+ service web: app:1" in ran.out) != is_built, ran
     (shop.folder / "compose.yaml").write_text("services: {api: {build: .}, web: {build: .}}")
-    assert "if its sources have changed: api, web\n" in run(shop, "up --dry-run").out
+    assert re.search(r"built here.*: api, web\n", run(shop, "up --dry-run").out)
     (shop.folder / "compose.yaml").write_text("services: {web: {build: .}}")
     assert "leave --no-build out" in run(shop, "up --no-build").err
 

@@ -39,7 +39,10 @@ def test_the_leader_overrules_running_tasks(shop: Shop, monkeypatch: pytest.Monk
         Judge, "of", lambda *args: replace(judge(*args), state=State.FAILED, cause="bad")
     )
     ran = shop("service update --label-add a=b web")
-    assert (ran.code, ran.err) == (1, "web failed: bad. To see more: swarmd service ps web\n")
+    assert ran.code == 1
+    (line,) = ran.err.splitlines()
+    assert line.startswith("web failed: bad")
+    assert line.endswith("swarmd service ps web")
 
 
 def test_a_pause_by_another_user_ends_the_wait(shop: Shop) -> None:

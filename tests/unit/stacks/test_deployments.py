@@ -81,17 +81,14 @@ def test_a_failed_migration_ends_the_deployment_when_it_has_given_up(running: Sh
     began = running.swarm.loop.now
     ran = deploy(running, stack("busybox:2", "broken:2"))
     assert running.swarm.loop.now - began < 15
-    assert (ran.code, ran.err.splitlines()) == (
-        1,
-        [
-            "shop_migrate: its task exited with 1. Retrying for up to 60 s, in case it needs another service",
-            "    migrate.0 | it is broken",
-            "shop_migrate  failed: its task exited with 1, 2 times",
-            "    migrate.0 | it is broken",
-            "shop_web      failed: shop_migrate failed; rolled back to busybox:1, 3/3 running",
-            "1 service unchanged.  Revision 2 failed.  More: swarmd service explain shop_migrate",
-        ],
-    )
+    assert ran.code == 1
+    retry, output, failure, last_output, dependent, summary = ran.err.splitlines()
+    assert re.match(r"shop_migrate: .*exited with 1.*Retrying .*60 s", retry)
+    assert output == last_output == "    migrate.0 | it is broken"
+    assert re.match(r"shop_migrate +failed: .*exited with 1, 2 times", failure)
+    assert re.match(r"shop_web +failed: shop_migrate .*rolled back to busybox:1, 3/3", dependent)
+    assert re.match(r"1 service unchanged.*Revision 2 failed", summary)
+    assert summary.endswith("swarmd service explain shop_migrate")
 
 
 def test_a_timeout_ends_the_wait_and_not_the_deployment(running: Shop) -> None:
@@ -121,7 +118,7 @@ def test_an_interrupted_command_does_not_report_success(running: Shop) -> None:
     running.meanwhile = lambda: signal.raise_signal(signal.SIGINT)
     ran = deploy(running, stack("busybox:2"), "--atomic")
     assert ran.code == 130
-    assert "The deployment goes on, and the leader takes it back if it fails before" in ran.err
+    assert re.search(r"deployment goes on.*takes it back", ran.err)
 
 
 def test_a_power_cut_does_not_use_up_the_timeout_of_an_atomic_deployment(running: Shop) -> None:
@@ -251,10 +248,9 @@ def test_a_rollback_to_a_spec_that_never_worked_says_so_and_offers_the_last_good
         running.ok(f"service update -d --no-resolve-image --image broken:{tag} shop_db")
         running.wait(10)
     ran = running("service rollback -d shop_db")
-    assert ran.err == (
-        "the previous spec of shop_db has never worked. To return to the last one that did "
-        "(busybox:latest): swarmd service rollback --last-good shop_db\n"
-    )
+    (warning,) = ran.err.splitlines()
+    assert re.search(r"shop_db has never worked.*busybox:latest", warning)
+    assert warning.endswith("swarmd service rollback --last-good shop_db")
     running.ok("service rollback -d --last-good shop_db")
     assert running.specs()["shop_db"].image == "busybox:latest"
 

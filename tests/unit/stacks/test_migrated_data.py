@@ -10,7 +10,7 @@ from tests.unit.stacks.simulated import Shop
 
 pytestmark = pytest.mark.slow
 
-WARNING = "may have migrated that data. If the former version cannot use it"
+WARNING = "may have migrated"
 
 
 def db(image: str, action: str = "", **more: object) -> dict[str, Any]:

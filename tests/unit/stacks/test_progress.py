@@ -1,5 +1,7 @@
 """Whether a service's release is on its way, has arrived, or will never arrive."""
 
+import re
+
 import pytest
 
 from swarmd.model.deployment.rollout import PULL_POLICY
@@ -26,8 +28,8 @@ def job(image: str, **parts: object) -> ServiceSpec:
     [
         (release("v1"), "3/3 running v1"),
         (release("registry.example:5000/team/app:4", None), "3/3 running app:4"),
-        (release("v1", 0), "no task to run; its first task will be watched"),
-        (release("v1", None, placement=NOWHERE), "no task to run; its first task will be watched"),
+        (release("v1", 0), "no task to run.*watched"),
+        (release("v1", None, placement=NOWHERE), "no task to run.*watched"),
         (job("done"), "completed in 1 s"),
         (job("done", mode=EVERYWHERE), "completed in 1 s"),
         (job("bad", labels={SCHEDULE: "@yearly"}), "scheduled"),
@@ -41,7 +43,8 @@ def test_a_service_is_done_when_it_runs_or_has_done_its_work(
     wanted: ServiceSpec, text: str
 ) -> None:
     found = progress(Scene(wanted))
-    assert (found.state, found.text) == (State.DONE, text)
+    assert found.state is State.DONE
+    assert re.fullmatch(text, found.text)
 
 
 @pytest.mark.parametrize(
@@ -159,10 +162,11 @@ def test_a_service_that_lost_a_task_and_never_restarts_it_has_failed() -> None:
     scene = Scene(release("v1", restart_policy=no_delay(condition=RestartCondition.NONE)))
     scene.down("n1")
     scene.pass_time(61)
-    assert progress(scene).cause == "a task's node is down, and its restart policy replaces no task"
+    assert re.search(r"node is down.*restart policy", progress(scene).cause)
     scene.change_node("n1", availability=Availability.DRAIN)
     scene.pass_time(61)
-    assert progress(scene).cause == "its restart policy replaces no task"
+    assert "restart policy" in progress(scene).cause
+    assert "down" not in progress(scene).cause
 
 
 @pytest.mark.parametrize("wanted", [release("v2"), release("v1", 5), release("v1", name="new")])

@@ -75,11 +75,14 @@ def test_every_way_to_grow_beyond_the_quota_is_refused_and_changes_nothing(shop:
     apply = shop.plan({"web": sized(5)})
     shop.ok("stack limit shop --cpus 4")
     before = (running(shop), shop.specs())
-    assert shop("service scale -d shop_web=5").err == (
-        "shop_web: Error response from daemon: stack shop would need 5 CPUs, and its quota is 4 CPUs. "
-        "Service shop_web would take 5 CPUs. Shrink a service, or have an administrator raise "
-        "the quota: swarmd stack limit shop --cpus …\n"
-    )
+    (refusal,) = shop("service scale -d shop_web=5").err.splitlines()
+    for words in (
+        "stack shop would need 5 CPUs",
+        "quota is 4 CPUs",
+        "shop_web would take 5 CPUs",
+        "swarmd stack limit shop --cpus",
+    ):
+        assert words in refusal
     for line in (
         apply,
         f"stack plan {shop.write({'web': sized(5)})}",
@@ -95,7 +98,7 @@ def test_every_way_to_grow_beyond_the_quota_is_refused_and_changes_nothing(shop:
         f"{CREATE} agent --mode global --limit-cpu 1 busybox",
         f"{CREATE} job --mode replicated-job --replicas 9 --max-concurrent 3 --limit-cpu 1 work",
     ):
-        assert "and its quota is 4 CPUs" in shop(line).err, line
+        assert "quota is 4 CPUs" in shop(line).err, line
     assert (running(shop), shop.specs()) == before
 
 

@@ -38,7 +38,8 @@ def test_a_detached_up_ends_when_all_new_tasks_run_and_the_leader_watches_on(run
     view = running.swarm.first.daemon.view()  # the leader's: a follower learns of a commit later
     tasks = [one for one in view.tasks() if one.is_wanted and one.is_running]
     assert (ran.code, [view.spec_of(one).image for one in tasks]) == (0, ["busybox:2"] * 2)
-    assert "Revision 2 has started, and the leader still watches its tasks." in ran.out
+    assert "Revision 2 has started" in ran.out
+    assert "still watches" in ran.out
     assert running.swarm.loop.now - began < 20
     task = tasks[0]
     [host] = (one for one in running.swarm.world.machines if one.node_id == task.node_id)

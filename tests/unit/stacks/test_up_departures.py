@@ -1,5 +1,7 @@
 """The plan of `swarmd up` names each difference from Compose once, and only where it applies."""
 
+from itertools import takewhile
+
 import pytest
 
 from tests.unit.stacks.helpers.up_tasks import up
@@ -26,27 +28,36 @@ SERVICES = {
     "unchecked": UNAFFECTED,
     "writer": UNAFFECTED | {"volumes": ["./data:/data"]},
 }
-PLAN = """
-  unlike under Compose:
-    volumes without a name outlast `down`: anonymous
-    edits of mounted files arrive only with `up`: reader, writer
-    writes to mounted folders stay in their volumes, and do not reach the project's folder: writer
-    a failed task restarts even without `restart`: default
-    an unhealthy task gets no connections, and is replaced: checked
-    an unhealthy task is replaced, if its image has a HEALTHCHECK: default
-    published ports answer on every node: published
-    the host name never changes: default
-    the host name has several addresses: published, routed
-    the engine's socket shows no labels of Compose: proxy
-"""
+#: The words that tell each difference from the others, and the services to which it applies.
+DIFFERENCES = [
+    ("outlast `down`", "anonymous"),
+    ("edits of mounted files", "reader, writer"),
+    ("writes to mounted folders", "writer"),
+    ("without `restart`", "default"),
+    ("no connections", "checked"),
+    ("HEALTHCHECK", "default"),
+    ("on every node", "published"),
+    ("never changes", "default"),
+    ("several addresses", "published, routed"),
+    ("labels of Compose", "proxy"),
+]
+
+
+def check_differences(out: str, expected: list[tuple[str, str]]) -> None:
+    _, below = out.split("unlike under Compose:\n")
+    lines = takewhile(lambda line: line.startswith("    "), below.splitlines())
+    for line, (words, services) in zip(lines, expected, strict=True):
+        assert words in line
+        assert line.endswith(f": {services}")
 
 
 def test_a_difference_is_named_when_it_first_applies(shop: Shop) -> None:
     (shop.folder / "motd").write_text("hello")
-    assert PLAN in up(shop, "--dry-run --verbose", **SERVICES).out
+    check_differences(up(shop, "--dry-run --verbose", **SERVICES).out, DIFFERENCES)
     ran = up(shop, "--verbose", **SERVICES)
-    assert (ran.code, PLAN in ran.out, ran.out.count("unlike")) == (0, True, 1)
+    assert (ran.code, ran.out.count("unlike")) == (0, 1)
+    check_differences(ran.out, DIFFERENCES)
     assert "mounted folders" not in ran.err
     assert "unlike" not in up(shop, "--verbose", **SERVICES).out
     ran = up(shop, "--dry-run --verbose", **SERVICES | {"default": {"ports": ["8081:80"]}})
-    assert "Compose:\n    published ports answer on every node: default\n" in ran.out
+    check_differences(ran.out, [("on every node", "default")])

@@ -1,5 +1,7 @@
 """What a node remembers of its homes counts only where the records can have lost it."""
 
+import re
+
 import pytest
 from msgspec.structs import replace
 
@@ -38,7 +40,7 @@ def test_one_nodes_claim_moves_no_slot_but_asks_for_a_decision() -> None:
     tell(cluster, other, is_home=True, ago_s=50)
     assert places(cluster) == {1: home}
     why = doubt(cluster.tables, cluster.tables.service_named("web"), 1)
-    assert f"host-{other} says that it has newer data of web.1 than host-{home}" in why
+    assert re.search(f"host-{other} .*newer data of web.1 .*host-{home}", why)
     assert whereabouts(cluster.tables, HOME).heir is None
     tell(cluster, home, is_home=False, ago_s=49)
     assert whereabouts(cluster.tables, HOME).heir.id == other

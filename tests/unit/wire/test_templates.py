@@ -217,21 +217,16 @@ def test_no_complaint_tells_a_secret(text: bytes) -> None:
 @pytest.mark.parametrize(
     ("text", "problem"),
     [
-        (
-            b"pw={{hunter2}}",
-            "expansion:1: the template in this secret fails here; its text is not shown",
-        ),
-        (
-            b'a\n{{"hunter2" 1}}',
-            "expansion:2:2: the template in this secret fails here; its text is not shown",
-        ),
-        (b'hunter2 {{secret "db"}}', "expansion:1:10: secret target db not found"),
+        (b"pw={{hunter2}}", "expansion:1: .*not shown"),
+        (b'a\n{{"hunter2" 1}}', "expansion:2:2: .*not shown"),
+        (b'hunter2 {{secret "db"}}', "expansion:1:10: secret target db not found$"),
     ],
 )
 def test_nor_the_text_of_a_secret_that_is_a_template(text: bytes, problem: str) -> None:
-    with pytest.raises(TemplateError) as caught:
+    with pytest.raises(TemplateError, match=f"^template: {problem}") as caught:
         expanded(text, is_secret=True)
-    assert str(caught.value) == f"template: {problem}"
+    assert "hunter2" not in str(caught.value)
+    assert "pw=" not in str(caught.value)
 
 
 def test_a_payload_cannot_grow_without_end() -> None:

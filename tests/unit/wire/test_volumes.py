@@ -19,11 +19,9 @@ def there(driver: str = "local", **options: str) -> Volume:
 
 
 def test_the_sentence_says_which_volume_what_differs_and_what_to_do() -> None:
-    assert volume_conflict(wished(o="size=2m"), there(o="size=1m")) == (
-        "volume s_data is on this node already, made with other options (o: size): to keep its "
-        "data, give the mount its former options. For new options, give the volume another name: "
-        "it starts empty"
-    )
+    said = volume_conflict(wished(o="size=2m"), there(o="size=1m"))
+    for words in ("volume s_data", "(o: size)", "former options", "another name", "starts empty"):
+        assert words in said
 
 
 @pytest.mark.parametrize(

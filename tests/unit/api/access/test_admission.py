@@ -182,11 +182,8 @@ async def test_a_file_of_another_stack_needs_its_grant(root: Client, kind: str) 
         ("two registries", _with(Image=f"docker.io/swarmd.invalid/bank/web:amd64-{'0' * 64}")),
         ("two registries", _with(Image="index.docker.io/r.test/bank/app:1")),
         ("names another stack", _with(Labels={NAMESPACE_LABEL: "bank"})),
-        (
-            "a template or :ro in its path needs the role",
-            _mount(Type="bind", Source="/{{.Node.ID}}"),
-        ),
-        ("no volume, bind mount or tmpfs needs the role", _mount(Type="image", Source="web:1")),
+        ("template or :ro", _mount(Type="bind", Source="/{{.Node.ID}}")),
+        ("no volume, bind mount or tmpfs", _mount(Type="image", Source="web:1")),
         (
             "outside your stacks",
             spec(labels={"swarmd.sticky": "yes", "swarmd.shared-home": "bank_db"}),

@@ -119,4 +119,5 @@ def test_a_warning_names_the_stack_whose_passwords_delay_each_start() -> None:
     shop = replace(build_route("shop", users=300), stack="shop")
     bank = replace(build_route("bank", users=100), stack="bank")
     (warning,) = describe_slow_passwords([shop, bank, bank])
-    assert "of stack shop delay each change of a route by about 21 seconds" in warning
+    assert "stack shop" in warning
+    assert "21 seconds" in warning

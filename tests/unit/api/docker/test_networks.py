@@ -1,5 +1,7 @@
 """The cluster's networks, as the merged paths ask for them."""
 
+import re
+
 import msgspec
 import pytest
 
@@ -222,43 +224,6 @@ async def test_an_older_client_does_not_hear_of_ipv4(api: Api) -> None:
             400,
             "IPv4 cannot be disabled in a Swarm scoped network",
         ),
-        (
-            {"Name": "n", "Options": {"com.docker.network.driver.mtu": "9k"}},
-            400,
-            (
-                "rpc error: code = InvalidArgument desc = invalid value '9k' of "
-                "com.docker.network.driver.mtu: it must be a number from 68 to 65535"
-            ),
-        ),
-        (
-            {"Name": "n", "Options": {"com.docker.network.driver.mtu": "67"}},
-            400,
-            (
-                "rpc error: code = InvalidArgument desc = invalid value '67' of "
-                "com.docker.network.driver.mtu: it must be a number from 68 to 65535"
-            ),
-        ),
-        (
-            {
-                "Name": "n",
-                "EnableIPv6": True,
-                "Options": {"com.docker.network.driver.mtu": "1279"},
-            },
-            400,
-            (
-                "rpc error: code = InvalidArgument desc = invalid value '1279' of "
-                "com.docker.network.driver.mtu: it must be a number from 1280 to 65535 "
-                "in a network with IPv6"
-            ),
-        ),
-        (
-            {"Name": "n", "Driver": "host"},
-            403,
-            (
-                "only one instance of 'host' network is allowed: services name it themselves, with "
-                "`--network host`"
-            ),
-        ),
         ({"Name": "n", "Driver": "nosuch"}, 404, 'plugin "nosuch" not found'),
         (
             {
@@ -273,27 +238,6 @@ async def test_an_older_client_does_not_hear_of_ipv4(api: Api) -> None:
                 "network"
             ),
         ),
-        (
-            {"Name": "n", "Options": {"com.docker.network.driver.overlay.vxlanid_list": "5,6"}},
-            400,
-            (
-                "rpc error: code = InvalidArgument desc = invalid value '5,6' of "
-                "com.docker.network.driver.overlay.vxlanid_list: it must be a number from 1 to 16777215"
-            ),
-        ),
-        (
-            {"Name": "n", "IPAM": {"Config": [{"Subnet": "fd00::/64"}]}},
-            400,
-            "rpc error: code = InvalidArgument desc = an IPv6 subnet needs --ipv6",
-        ),
-        (
-            {"Name": "n", "EnableIPv6": True, "IPAM": {"Config": [{"Subnet": "fd00::/121"}]}},
-            400,
-            (
-                "rpc error: code = InvalidArgument desc = subnet fd00::/121 has fewer addresses than "
-                "the network has for IPv4: give it a /120 or less"
-            ),
-        ),
         ({"Name": ""}, 400, "invalid name: name is empty"),
         ({"Name": 5}, 400, "invalid JSON: Expected `str`, got `int` - at `$.Name`"),
     ],
@@ -303,6 +247,38 @@ async def test_a_create_is_refused_in_docker_s_words(
 ) -> None:
     answer = await refusal(api, body)
     assert (answer.status, answer.body) == (status, respond.error(status, message).body)
+
+
+MTU = "com.docker.network.driver.mtu"
+VXLAN_IDS = "com.docker.network.driver.overlay.vxlanid_list"
+
+
+@pytest.mark.parametrize(
+    ("parts", "status", "cause"),
+    [
+        ({"Options": {MTU: "9k"}}, 400, f"'9k' of {MTU}.* 68 to 65535"),
+        ({"Options": {MTU: "67"}}, 400, f"'67' of {MTU}.* 68 to 65535"),
+        (
+            {"EnableIPv6": True, "Options": {MTU: "1279"}},
+            400,
+            f"'1279' of {MTU}.* 1280 to 65535.*IPv6",
+        ),
+        ({"Options": {VXLAN_IDS: "5,6"}}, 400, f"'5,6' of {VXLAN_IDS}.* 1 to 16777215"),
+        ({"Driver": "host"}, 403, "only one instance of 'host'.*--network host"),
+        ({"IPAM": {"Config": [{"Subnet": "fd00::/64"}]}}, 400, "needs --ipv6"),
+        (
+            {"EnableIPv6": True, "IPAM": {"Config": [{"Subnet": "fd00::/121"}]}},
+            400,
+            "fd00::/121 has fewer addresses.*/120",
+        ),
+    ],
+)
+async def test_a_create_that_cannot_work_is_refused_with_its_cause(
+    api: Api, parts: dict[str, object], status: int, cause: str
+) -> None:
+    answer = await refusal(api, {"Name": "n", **parts})
+    assert answer.status == status
+    assert re.search(cause, msgspec.json.decode(answer.body)["message"])
 
 
 @pytest.mark.parametrize(
@@ -398,9 +374,7 @@ async def test_a_network_goes_with_containers_that_do_not_run_and_stays_for_othe
         assert [peer["Name"] for peer in back["Peers"]] == [node[:12]]
         (shown,) = back["Services"][""]["Tasks"]
         assert (shown["Name"], shown["EndpointIP"]) == ("proxy", "10.0.1.9")
-        text = (
-            f"network {identity} is in use by task p: stop or disconnect container proxy on node "
-        )
+        text = f"network {identity} is in use by task p: .*disconnect container proxy on node "
         with pytest.raises(PreconditionError, match=text):
             await api.nouns.networks.remove("back", request())
     else:

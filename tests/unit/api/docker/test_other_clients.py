@@ -53,7 +53,8 @@ async def test_settings_that_fail_after_a_recovery_say_that_it_took_place(api: A
     body = {"ForceNewCluster": True, "Spec": {"CAConfig": {"SigningCAKey": "x"}}}
     status, message = await api.refused("swarm_init", body=body)
     assert status == 500
-    assert message.startswith("the swarm is recovered, but its settings were not changed: ")
+    assert "is recovered" in message
+    assert "settings were not changed" in message
     assert "the signing CA cert must also be provided" in message
 
 

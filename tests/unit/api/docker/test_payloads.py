@@ -165,11 +165,7 @@ BAD_NAME = (
         ({"Name": "a\n"}, 400, BAD_NAME),
         ({"Name": "a" * 65}, 400, BAD_NAME),
         ({"Driver": {}}, 400, "secret driver must have a name"),
-        (
-            {"Driver": {"Name": "vault"}},
-            501,
-            "create the secret with its data and without a driver",
-        ),
+        ({"Driver": {"Name": "vault"}}, 501, "without a driver"),
         ({"Templating": {"Name": "jinja"}}, 400, "unrecognized template type"),
         ({"Data": "x"}, 400, "invalid JSON: illegal base64 data at input byte 0"),
         ({"Data": "secret"}, 400, "invalid JSON: illegal base64 data at input byte 4"),

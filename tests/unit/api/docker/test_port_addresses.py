@@ -146,5 +146,5 @@ async def test_an_address_that_the_engine_discards_is_warned_about(api: Api, net
     spec = body("127.0.0.1:5432", {**DB, "PublishMode": "host"})
     spec["TaskTemplate"]["Networks"] = [{"Target": network}]
     answer = msgspec.json.decode((await api.ask("service_create", body=spec)).body)
-    is_warned = "address of port 5432/tcp has no effect in network host" in str(answer["Warnings"])
-    assert is_warned == (network == "host")
+    is_warned = "5432/tcp has no effect" in str(answer["Warnings"])
+    assert is_warned == ("network host" in str(answer["Warnings"])) == (network == "host")

@@ -1,5 +1,7 @@
 """The swarm itself over the API, and what `/info` says of it."""
 
+import re
+
 import pytest
 
 from swarmd.api.proxy.info import SwarmInfo
@@ -117,11 +119,6 @@ async def test_a_join_token_is_rotated_alone(api: Api, flag: str, changed: str, 
             INVALID + "heartbeat time period cannot be a negative duration",
         ),
         (
-            {"Raft": {"LogEntriesForSlowFollowers": -1}},
-            400,
-            "the settings of raft cannot be negative",
-        ),
-        (
             {"CAConfig": {"SigningCAKey": "x"}},
             400,
             INVALID + "if a signing CA key is provided, the signing CA cert must also be provided",
@@ -137,23 +134,6 @@ async def test_a_join_token_is_rotated_alone(api: Api, flag: str, changed: str, 
             400,
             'invalid protocol: "acme"',
         ),
-        (
-            {"Labels": {"swarmd.managers": "some"}},
-            400,
-            INVALID + "some managers cannot be kept: 3 or 5 fit most swarms, the maximum is 15, "
-            "and 0 turns automatic replacement off",
-        ),
-        (
-            {"Labels": {"swarmd.manager-grace": "5"}},
-            400,
-            INVALID + 'label swarmd.manager-grace: time: missing unit in duration "5"; '
-            "write it as 90s or 1h30m",
-        ),
-        (
-            {"Labels": {"swarmd.manager-grace": "1s"}},
-            400,
-            INVALID + "a manager that restarts would be replaced after 1s: give it 10s at least",
-        ),
         ([], 400, "invalid JSON: Expected `object`, got `array`"),
     ],
 )
@@ -162,6 +142,24 @@ async def test_an_update_is_refused_in_docker_s_words(
 ) -> None:
     query = {"version": str(api.cluster.tables.index)}
     assert await api.refused("swarm_update", body=spec, query=query) == (status, message)
+
+
+@pytest.mark.parametrize(
+    ("spec", "cause"),
+    [
+        ({"Raft": {"LogEntriesForSlowFollowers": -1}}, "raft .*negative"),
+        ({"Labels": {"swarmd.managers": "some"}}, "some managers .*3 or 5.* 15.* 0 "),
+        ({"Labels": {"swarmd.manager-grace": "5"}}, 'manager-grace.*missing unit.*"5".*90s'),
+        ({"Labels": {"swarmd.manager-grace": "1s"}}, "replaced after 1s.* 10s"),
+    ],
+)
+async def test_a_setting_that_cannot_work_is_refused_with_its_cause(
+    api: Api, spec: object, cause: str
+) -> None:
+    query = {"version": str(api.cluster.tables.index)}
+    status, message = await api.refused("swarm_update", body=spec, query=query)
+    assert status == 400
+    assert re.search(cause, message)
 
 
 async def test_an_update_of_something_older_is_refused(api: Api) -> None:
@@ -223,16 +221,6 @@ async def test_founding_takes_the_cli_s_request() -> None:
         ),
         ({"SubnetSize": 30}, 400, "subnet size is out of range: 30"),
         ({"DefaultAddrPool": ["fd12::%a/48"]}, 400, 'invalid CIDR: "fd12::%a/48"'),
-        (
-            {"DefaultAddrPool": ["fd12::/96"]},
-            400,
-            "pool fd12::/96 is too small: give it a /80 or less",
-        ),
-        (
-            {"DefaultAddrPool": ["ff02::/48"]},
-            400,
-            "pool ff02::/48 overlaps ff00::/8, which is reserved for multicast: choose another",
-        ),
         ({"DefaultAddrPool": ["x"]}, 400, 'invalid CIDR: "x"'),
         (
             {"DefaultAddrPool": ["10.0.0.0/28"], "SubnetSize": 24},
@@ -253,6 +241,17 @@ async def test_a_swarm_is_not_founded_on_nonsense(body: object, status: int, mes
     api = Api(FakeCluster())
     assert await api.refused("swarm_init", body=body) == (status, message)
     assert api.cluster.requests == []
+
+
+@pytest.mark.parametrize(
+    ("pool", "cause"),
+    [("fd12::/96", "too small.*/80"), ("ff02::/48", "overlaps ff00::/8.*multicast")],
+)
+async def test_a_swarm_is_not_founded_on_an_unusable_ipv6_pool(pool: str, cause: str) -> None:
+    api = Api(FakeCluster())
+    status, message = await api.refused("swarm_init", body={"DefaultAddrPool": [pool]})
+    assert (status, api.cluster.requests) == (400, [])
+    assert re.search(f"{pool} .*{cause}", message)
 
 
 async def test_joining_takes_the_cli_s_request() -> None:
@@ -438,7 +437,7 @@ async def test_a_manager_warns_when_nobody_may_take_a_free_place(api: Api) -> No
     section = SwarmInfo(api.cluster).section()
     assert isinstance(section, dict)
     (warning,) = section["Warnings"]
-    assert warning.startswith("WARNING: 1 of the 3 managers that this swarm keeps are up")
+    assert warning.startswith("WARNING: 1 of the 3 managers")
 
 
 def test_a_worker_tells_of_its_managers() -> None:

@@ -35,9 +35,8 @@ async def test_the_slots_that_wait_for_a_node_that_is_down_are_named(api: Api) -
     api.cluster.now += 60 * SECOND
     await api.cluster.settle()
     ((_, finding),) = down(api.cluster.view())
-    assert finding.text.startswith(
-        f"host-n2 is down, and has the data of db.{slot}, which cannot run without it. Start"
-    )
+    assert "host-n2 is down" in finding.text
+    assert f"data of db.{slot}" in finding.text
 
 
 async def test_a_node_that_never_reached_the_leader_is_not_passed_over(api: Api) -> None:

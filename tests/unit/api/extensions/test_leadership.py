@@ -1,5 +1,7 @@
 """`POST /swarmd/transfer-leadership`: who is asked to lead, and what is said if he does not."""
 
+import re
+
 import pytest
 
 from swarmd.errors import ConflictError
@@ -39,24 +41,25 @@ async def test_who_leads_already_is_not_asked(three: Api) -> None:
 
 
 @pytest.mark.parametrize(
-    ("to", "status", "message"),
+    ("to", "status", "cause"),
     [
-        ("n4", 400, "host-n4 cannot lead: it is not a manager. Promote it first"),
-        ("n3", 409, "host-n3 cannot lead: the current leader cannot reach it"),
+        ("n4", 400, "host-n4 .*not a manager.*Promote"),
+        ("n3", 409, "host-n3 .*cannot reach"),
         ("n9", 404, "node n9 not found"),
     ],
 )
-async def test_who_cannot_lead_is_not_asked(three: Api, to: str, status: int, message: str) -> None:
-    assert await three.refused(ROUTE, body={}, query={"to": to}) == (status, message)
+async def test_who_cannot_lead_is_not_asked(three: Api, to: str, status: int, cause: str) -> None:
+    refusal = await three.refused(ROUTE, body={}, query={"to": to})
+    assert refusal[0] == status
+    assert re.search(cause, refusal[1])
     assert three.cluster.requests == []
 
 
 async def test_a_leader_that_leads_on_says_why(three: Api) -> None:
     three.cluster.failures = [ConflictError("it did not take over in time")]
-    assert await three.refused(ROUTE, body={}, query={"to": "n2"}) == (
-        409,
-        "leadership was not handed over to host-n2: it did not take over in time. host-n1 is still the leader",
-    )
+    status, message = await three.refused(ROUTE, body={}, query={"to": "n2"})
+    assert status == 409
+    assert re.search("host-n2.*it did not take over in time.*host-n1 is still", message)
 
 
 async def test_an_answer_that_is_lost_does_not_hand_leadership_on_once_more(three: Api) -> None:

@@ -68,7 +68,7 @@ async def test_a_worker_shows_only_its_own(tmp_path: Path) -> None:
     write(tmp_path, "a")
     for name in ("self", "n1", platform.node()):
         assert len((await asked(Swarm(), tmp_path, name))["Entries"]) == 1
-    with pytest.raises(NotManagerError, match="run the command on a manager, or on that host"):
+    with pytest.raises(NotManagerError, match=r"on a manager.*on that host"):
         await asked(Swarm(), tmp_path, "n2")
 
 

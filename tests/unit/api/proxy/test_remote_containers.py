@@ -112,7 +112,7 @@ OTHER = "b" * 64
         ("ff", {}, "200 plain"),
         ("aa", {}, "404 "),
         ("absent", {}, "404 "),
-        ("Name-s1", {}, "404 .*Name a task of the service: Name-s1.1 on .*, Name-s1.2 on "),
+        ("Name-s1", {}, "404 .*Name a task.*Name-s1.1 on .*, Name-s1.2 on "),
         ("Name-s1.7", {}, "404 .*No such container: Name-s1.7. Name a task"),
         ("mine", {"mine": OTHER}, "200 local"),
         ("cache", {"cache": OTHER}, "409 .*a{12} on .*n2, b{12} on n3"),

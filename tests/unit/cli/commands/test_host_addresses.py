@@ -117,13 +117,10 @@ def test_the_subnet_that_is_offered_for_an_address_without_one_serves_later_host
 
 
 def test_a_subnet_that_later_hosts_may_not_be_in_is_offered_for_the_first_alone() -> None:
-    assert list_choices(f"{PUBLIC} 172.16.0.2/32@CloudflareWARP") == [
-        f"--subnet {choice} (leave the flag out when you add later hosts)"
-        for choice in (
-            "172.16.0.2/32 for 172.16.0.2 on CloudflareWARP",
-            "11.0.0.0/20 for 11.0.0.1 on eth0",
-        )
-    ]
+    private, public = list_choices(f"{PUBLIC} 172.16.0.2/32@CloudflareWARP")
+    assert private.startswith("--subnet 172.16.0.2/32 for 172.16.0.2 on CloudflareWARP")
+    assert public.startswith("--subnet 11.0.0.0/20 for 11.0.0.1 on eth0")
+    assert all("leave the flag out" in choice for choice in (private, public))
 
 
 @pytest.mark.parametrize(

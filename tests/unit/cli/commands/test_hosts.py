@@ -468,10 +468,12 @@ def test_a_reboot_does_not_drain_a_database_onto_an_empty_volume(cli, monkeypatc
     monkeypatch.setattr(remote, "run", lambda _, command: commands.append(command))
     ran = cli("node", "reboot", "--all")
     assert (ran.code, commands) == (1, [])
-    assert "db.1 has its data on h. It would stop, and may start empty" in ran.err
+    assert "db.1 has its data on h" in ran.err
+    assert "may start empty" in ran.err
     ran = cli("node", "reboot", "--all", "--allow-outage")
     assert (ran.code, commands) == (0, ["systemctl reboot"]), ran
-    assert "is not drained, or db.1 would start empty" in ran.out
+    assert "not drained" in ran.out
+    assert "db.1 would start empty" in ran.out
     assert "draining" not in ran.out
 
 

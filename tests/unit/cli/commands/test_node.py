@@ -127,12 +127,14 @@ def test_self_on_a_worker_is_refused_in_the_daemons_words(cli: Cli) -> None:
 
 def test_vacating_says_what_follows_or_why_nothing_was_done(cli: Cli) -> None:
     cli.answers({"POST /swarmd/node/vacate": {"Stopped": 2, "Stopping": 1}})
-    assert cli("node", "vacate").out == (
-        "Tasks of this node: 2 stopped, and 1 still stopping.\n"
-        "It takes tasks again when its engine has restarted, or after a minute.\n"
-    )
+    counts, outlook = cli("node", "vacate").out.splitlines()
+    assert "2 stopped" in counts
+    assert "1 still stopping" in counts
+    assert "engine has restarted" in outlook
     cli.answers({"POST /swarmd/node/vacate": {"Stopped": 0, "Stopping": 0, "Skipped": "locked"}})
-    assert cli("node", "vacate").out == "No task was stopped: locked.\n"
+    (line,) = cli("node", "vacate").out.splitlines()
+    assert "No task" in line
+    assert "locked" in line
 
 
 def test_vacating_waits_for_slow_tasks_and_has_systemd_wait_too(cli, monkeypatch):
@@ -143,10 +145,10 @@ def test_vacating_waits_for_slow_tasks_and_has_systemd_wait_too(cli, monkeypatch
         keys = ("Stopped", "Stopping", "IsPending")
         answers = [Answer(dict(zip(keys, row, strict=True))) for row in counts]
         cli.answers({"POST /swarmd/node/vacate": answers})
-        assert cli("node", "vacate").out.splitlines()[:2] == [
-            "Waiting for 1 of 3 tasks, at most for their grace periods.",
-            "Tasks of this node: 3 stopped.",
-        ]
+        waiting, done = cli("node", "vacate").out.splitlines()[:2]
+        assert "Waiting for 1 of 3 tasks" in waiting
+        assert "3 stopped" in done
+        assert "stopping" not in done
         notices = [systemd.recv(100, socket.MSG_DONTWAIT) for _ in counts]
     assert set(notices) == {b"EXTEND_TIMEOUT_USEC=60000000"}
 

@@ -22,11 +22,12 @@ def page(*numbers: int) -> Answer:
 def test_text_stays_text_and_lost_entries_are_counted(cli: Cli) -> None:
     odd = entry(1, "a\x1b[2J", Fields={"err": "x\ny"}, Traceback="Error: \x9b\nforged")
     cli.answers({LOGS: {"Entries": [odd, entry(4)]}})
-    assert cli("node", "logs", "host2", "-n", "5", "--since", "1").out.splitlines() == [
+    lines = cli("node", "logs", "host2", "-n", "5", "--since", "1").out.splitlines()
+    assert lines.pop(3).startswith("(2 lost")
+    assert lines == [
         r"1970-01-01T00:00:01.500Z INFO a\x1b[2J err=x\ny",
         r"    Error: \x9b",
         "    forged",
-        "(2 lost here: the disk was full or slow, or the log grew too fast)",
         "1970-01-01T00:00:01.500Z INFO e4",
     ]
     assert cli.canned.queries(LOGS) == [{"since": "1", "tail": "5"}]

@@ -202,11 +202,12 @@ def test_a_template_that_cannot_be_parsed_is_refused_before_it_is_sent(
     file.write_text("key: {{ humanize .Task.Slot }}")
     assert cli(kind, "create", "x", str(file)).code == 0
     ran = cli(kind, "create", "--template-driver", "golang", "x", str(file))
-    why = {
-        "config": 'function "humanize" not defined',
-        "secret": "the template in this secret fails here; its text is not shown",
-    }[kind]
-    assert (ran.code, ran.err) == (1, f"template: expansion:1: {why}\n")
+    why = {"config": 'function "humanize" not defined', "secret": "not shown"}[kind]
+    assert ran.code == 1
+    (line,) = ran.err.splitlines()
+    assert line.startswith("template: expansion:1: ")
+    assert why in line
+    assert ("humanize" in line) == (kind == "config")
     cli.answers({f"GET /{kind}s/x": payload("x", Templating={"Name": "golang"})})
     assert cli(kind, "update", "x", str(file)).err == ran.err
     assert len(cli.canned.bodies(f"POST /{kind}s/create")) == 1
@@ -217,10 +218,9 @@ def test_who_creates_what_exists_is_told_how_to_change_it(cli: Cli, kind: str) -
     cli.answers({f"POST /{kind}s/create": exists})
     ran = cli(kind, "create", "x", __file__)
     assert ran.code == 1
-    assert ran.err == (
-        f"Error response from daemon: {kind} x already exists. "
-        f"To give it new data: swarmd {kind} update x FILE\n"
-    )
+    (line,) = ran.err.splitlines()
+    assert line.startswith(f"Error response from daemon: {kind} x already exists. ")
+    assert line.endswith(f"swarmd {kind} update x FILE")
 
 
 def test_several_are_removed_and_a_refusal_does_not_stop_the_rest(cli: Cli, kind: str) -> None:

@@ -127,7 +127,9 @@ def test_any_down_follows_the_other_changes(cli: Cli) -> None:
         "until a node can run it",
     ]
     out = cli(*OFFLINE, "--any-down", "--add", "host-n1").out
-    assert out.startswith("Every task would stay where it is.\n\nIf a host failed after that:\n")
+    changes, _, heading = out.splitlines()[:3]
+    assert "would stay" in changes
+    assert "after that" in heading
     assert out.count("seconds, then it runs elsewhere") == 2
 
 

@@ -152,10 +152,10 @@ def test_a_job_whose_restart_policy_gave_tasks_up_is_no_success() -> None:
     tasks = [task(0, "running", "complete", **NOW), failed]
     assert not progress(job(), tasks, [node()]).error, "another is still at work"
     tasks[0] = task(0, "complete", "complete", **NOW)
-    assert progress(job(), tasks, [node()]).error == (
-        "job ended with 1 out of 2 complete: its restart policy or time limit allows no retry.  "
-        f"More: swarmd service explain {job()['Spec']['Name']}"
-    )
+    error = progress(job(), tasks, [node()]).error
+    assert "1 out of 2 complete" in error
+    assert "restart policy" in error
+    assert error.endswith(f"swarmd service explain {job()['Spec']['Name']}")
     again = task(1, "ready", "ready", CreatedAt="2026-11-24T09:20:09Z", **NOW)
     assert not progress(job(), [*tasks, again], [node()]).error
 

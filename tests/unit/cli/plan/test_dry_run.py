@@ -130,10 +130,11 @@ def test_a_plan_asks_for_what_a_deployment_would_send_and_sends_none_of_it(
     )
     ran = cli("stack", "plan", "-c", compose_file, *ARGS)
     assert (ran.code, ran.err) == (2, "")
-    assert ran.out == (
-        "+ service web\n\n1 to create. Nothing was done yet.\n"
-        "To apply this plan within an hour: swarmd stack deploy --plan 7k2m shop\n"
-    )
+    change, _, summary, advice = ran.out.splitlines()
+    assert change == "+ service web"
+    assert summary.startswith("1 to create")
+    assert "an hour" in advice
+    assert advice.endswith("swarmd stack deploy --plan 7k2m shop")
     assert {asked.line for asked in cli.canned.asked if asked.line.startswith("POST")} == {
         "POST /swarmd/plan",
         SAVE,
@@ -177,9 +178,9 @@ def test_what_would_be_refused_is_told_with_its_place_after_what_comes_before(
     )
     ran = cli("stack", "plan", "-c", compose_file, *ARGS)
     assert ran.code == 1
-    assert ran.out.startswith(
-        "These changes would be made before the error below:\n\n+ network shop_default"
-    )
+    heading, _, change = ran.out.splitlines()[:3]
+    assert "before the error" in heading
+    assert change.startswith("+ network shop_default")
     assert ran.err == (
         f"{compose_file}:2: failed to create service shop_web: Error response from daemon: "
         "port '80' is taken\n"

@@ -1,5 +1,7 @@
 """What a host reaches by itself: it is told to the leader, and to users if a network hides it."""
 
+import re
+
 import pytest
 
 from swarmd.dataplane.overlay.host_ranges import Host, hidden, host_addresses, host_subnets
@@ -80,5 +82,5 @@ def test_a_router_does_not_tell_its_whole_table() -> None:
 )
 def test_what_a_network_has_taken_is_said(subnet: str, lost: str) -> None:
     words = hidden("own", [subnet], Host(links=LINKS, routes=ROUTES))
-    assert (f"own does not reach all of {lost}: the network has {subnet}" in words) == bool(lost)
+    assert bool(re.search(f"own does not reach .*{lost}.* {subnet}", words)) == bool(lost)
     assert bool(words) == bool(lost)

@@ -320,10 +320,10 @@ async def test_a_network_with_the_subnet_of_the_hosts_own_network_is_refused() -
     node.put("eth1", mtu=1500, subnets=("10.0.0.77/24",))
     engine, kernel = ports(node)
     outcome = await carry_out(engine, kernel, plan(plane(), await observe(engine, kernel)))
-    assert str(outcome.refused[INGRESS]) == (
-        "network ingress (10.0.0.0/24) overlaps that of eth1 (10.0.0.0/24): create it with another "
-        "subnet, or init the swarm with another --default-addr-pool"
-    )
+    refusal = str(outcome.refused[INGRESS])
+    assert "ingress (10.0.0.0/24) overlaps" in refusal
+    assert "eth1 (10.0.0.0/24)" in refusal
+    assert "--default-addr-pool" in refusal
     assert "swb4096" not in node.links
     assert "swb4097" in node.links
 

@@ -1,5 +1,6 @@
 """A deployment does not wait for an image's further copies, but its command does."""
 
+import re
 import threading
 from types import SimpleNamespace
 
@@ -27,11 +28,11 @@ def test_the_copies_are_made_in_the_background_and_reported_at_the_end() -> None
     )
     is_deployed.set()
     copies.wait(Messages(lines.append, warnings.append))
-    assert lines == ["The image of web is kept on a, b"]
-    assert warnings == [
-        "The image of web has too few copies: c: full",
-        "That does not stop the deployment. The leader keeps trying to make the copies",
-    ]
+    (line,) = lines
+    assert re.search(r"web .*kept on a, b$", line)
+    problem, outlook = warnings
+    assert re.search(r"web .*too few copies.*c: full", problem)
+    assert "keeps trying" in outlook
 
 
 def test_the_command_fails_if_the_copies_are_not_confirmed() -> None:

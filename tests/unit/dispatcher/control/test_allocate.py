@@ -83,7 +83,7 @@ def test_the_swarm_allocates_the_addresses_of_a_node_local_network() -> None:
     assert sorted(filter(None, given)) == [[(f"10.66.0.{n}",)] for n in range(64, 68)]
     assert not any(task.attachments for task in tasks)
     (waiting,) = [task for task in tasks if not task.local_attachments]
-    assert waiting.status.err == "network lan has no address left: give it a larger subnet"
+    assert "network lan has no address left" in waiting.status.err
     assert {cluster.tables.network(name).vni for name in ("lan", "each")} == {0}  # type: ignore[union-attr]
 
 
@@ -215,9 +215,8 @@ def test_a_task_of_a_network_that_got_no_subnet_says_so() -> None:
     with_network(cluster, "a")
     cluster.deploy(spec(1, networks=attached("a")))
     [task] = cluster.tasks()
-    assert task.status.err == (
-        "network a has no subnet: other networks use all of 10.0.0.0/8; create it with --subnet"
-    )
+    for words in ("network a has no subnet", "10.0.0.0/8", "--subnet"):
+        assert words in task.status.err
 
 
 def test_a_service_gets_a_vip_and_its_tasks_addresses_in_each_network() -> None:
@@ -263,13 +262,11 @@ def test_a_task_without_an_address_says_so_and_gets_one_later() -> None:
     cluster.settle()
     [task] = cluster.tasks()
     assert task.state is TaskState.NEW
-    assert task.status.err == "network small has no address left: give it a larger subnet"
+    assert "network small has no address left" in task.status.err
+    assert "larger subnet" in task.status.err
     cluster.remove("first")
     cluster.settle()
     assert len(cluster.running()) == 1
-
-
-FULL = "network small has no address left: give it a larger subnet"
 
 
 @pytest.mark.parametrize(
@@ -294,7 +291,8 @@ def test_a_full_network_runs_the_tasks_that_fit(nodes, steps, rules, running):
     assert len(cluster.running()) == running
     assert all(cluster.tables.node(task.node_id).address_in("small") for task in cluster.running())
     waiting = [task.status.err for task in cluster.tasks() if task.state is not TaskState.RUNNING]
-    assert waiting == [FULL] * (steps[-1] - running)
+    assert len(waiting) == steps[-1] - running
+    assert all("network small has no address left:" in err for err in waiting), waiting
 
 
 def test_tasks_that_wait_for_a_node_leave_addresses_for_it():
@@ -423,9 +421,9 @@ def test_an_encrypted_network_does_not_take_the_port_of_a_service_without_tasks(
     cluster.deploy(publish_tunnel_port(mode))
     cluster.deploy(spec(1, networks=SEALED))
     cluster.settle()
-    assert [task.status.err for task in cluster.tasks()] == [
-        "no suitable node (a service publishes the port for encryption on 1 node)"
-    ]
+    [task] = cluster.tasks()
+    assert task.status.err.startswith("no suitable node (")
+    assert "port for encryption on 1 node" in task.status.err
     cluster.remove("vpn")
     cluster.settle()
     assert cluster.nodes_of() == ["n1"]

@@ -1,5 +1,6 @@
 """A task never starts on empty or older data while its data is elsewhere, without any label."""
 
+import re
 from itertools import permutations
 
 import pytest
@@ -152,7 +153,7 @@ def test_an_external_volume_with_options_binds_nothing_and_is_never_made_up():
     cluster.down("n3")
     cluster.deploy(with_data(3, name="new"))
     cluster.settle()
-    assert "volume data, which has a driver or options, is missing" in cluster.waiting("new")[0]
+    assert re.search(r"volume data.*driver or options.*missing", cluster.waiting("new")[0])
 
 
 def test_a_remote_volume_elsewhere_does_not_take_a_service_from_its_plain_one():
@@ -386,7 +387,7 @@ def test_a_further_server_does_not_start_in_the_folder_that_the_first_has_left(n
         cluster.deploy(with_data(replicas, FOLDER, name=name, **parts))
         cluster.pass_time(60)
     assert cluster.nodes_of(name) == ["n2"]
-    assert "an old copy of its folder is on 1 node" in cluster.waiting(name)[0]
+    assert re.search(r"old copy .*folder.* 1 node", cluster.waiting(name)[0])
     cluster.check_rest()
 
 

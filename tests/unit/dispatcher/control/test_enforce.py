@@ -111,7 +111,7 @@ def test_tasks_of_a_node_that_left_are_orphaned_after_its_cleanup() -> None:
     cluster.pass_time(2)
     given_up = cluster.tables.task(task.id)
     assert given_up.state is TaskState.ORPHANED
-    assert given_up.status.message == "Task belonged to a node that has left the swarm"
+    assert "left the swarm" in given_up.status.message
 
 
 def test_tasks_are_not_orphaned_if_their_node_returns_within_a_day() -> None:

@@ -1,5 +1,7 @@
 """An update that cannot finish."""
 
+import re
+
 import msgspec
 import pytest
 
@@ -44,7 +46,7 @@ def test_a_missed_deadline_pauses_the_update_with_a_reason() -> None:
     assert state_after(cluster, 599) is UpdateState.UPDATING
     assert state_after(cluster, 2) is UpdateState.PAUSED
     message = status(cluster).message
-    assert message.startswith("update paused because no task started to run for 10m0s: task ")
+    assert re.match(r"update paused .*no task started.* 10m0s", message)
     assert "no suitable node (unsupported platform on 3 nodes)" in message
 
 

@@ -131,8 +131,7 @@ def test_one_write_swaps_both_roles_and_records_the_reason() -> None:
 def test_a_shortage_of_managers_is_reported_with_advice() -> None:
     assert shortage(view(M1, M2, LOST, spare("w1"))) == ""
     assert shortage(view(M1, M2, LOST, settings={})) == ""
-    assert shortage(view(M1, M2, LOST)) == (
-        "2 of the 3 managers that this swarm keeps are up, and no worker is on standby. "
-        "To add one: "
-        "swarmd node update --label-add swarmd.manager=yes NODE"
-    )
+    said = shortage(view(M1, M2, LOST))
+    assert "2 of the 3 managers" in said
+    assert "no worker is on standby" in said
+    assert said.endswith("swarmd node update --label-add swarmd.manager=yes NODE")

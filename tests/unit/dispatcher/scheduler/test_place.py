@@ -183,11 +183,6 @@ def test_a_node_without_its_engine_keeps_its_tasks_and_gets_no_new_ones() -> Non
     ("expression", "message"),
     [
         ("node.id", "constraint expected one operator from ==, !="),
-        (
-            "node.id not in (a, b)",
-            "constraint 'node.id not in (a, b)': write !in, as in KEY !in (a, b)",
-        ),
-        ("node.id NotIn (a)", "constraint 'node.id NotIn (a)': write !in, as in KEY !in (a, b)"),
         ("no de==x", "key 'no de' is invalid"),
         ("node.id==a,b", "value 'a,b' is invalid"),
         ("node.id==", "value '' is invalid"),
@@ -197,6 +192,13 @@ def test_a_bad_constraint_is_named(expression: str, message: str) -> None:
     with pytest.raises(InvalidArgumentError) as caught:
         parse(expression)
     assert str(caught.value) == message
+
+
+@pytest.mark.parametrize("expression", ["node.id not in (a, b)", "node.id NotIn (a)"])
+def test_another_spelling_of_not_in_is_corrected(expression: str) -> None:
+    with pytest.raises(InvalidArgumentError, match="write !in") as caught:
+        parse(expression)
+    assert expression in str(caught.value)
 
 
 @pytest.mark.parametrize(

@@ -48,7 +48,7 @@ def test_a_slot_waits_for_its_node_and_then_for_its_old_task() -> None:
     cluster.change_node(homes[2], availability=Availability.ACTIVE)
     cluster.pass_time(3600)
     assert places(cluster).keys() == {1, 3}
-    assert f"the node with the data of replica 2: host-{homes[2]} (down)" in cluster.explained()
+    assert f"data of replica 2: host-{homes[2]} (down)" in cluster.explained()
     cluster.change_node(homes[2], state=NodeState.READY)
     cluster.think()
     assert "waiting for the previous task to stop" in cluster.errors()

@@ -1,5 +1,6 @@
 """What is wrong with a host or between hosts, in a sentence, with what helps."""
 
+import re
 import shlex
 
 import msgspec
@@ -124,26 +125,26 @@ def test_firewalld_may_let_the_swarm_in_by_its_name_or_all_that_the_nodes_send(
         ([node("a", Reach(node_id="b", small=True, full=True)), node("b")], []),
         ([node("a", Reach(node_id="b", port=4000, port_error="no answer")), node("b")], ["open 4000/tcp"]),
         ([node("a", ahead_s=-4)], []),
-        ([node("a", ahead_s=-90)], ["The clock of a is 90 s behind the one here."]),
+        ([node("a", ahead_s=-90)], ["clock of a .*90 s behind"]),
         ([Answered(node_id="a", hostname="a", examined=None)], ["a does not answer"]),
         ([msgspec.structs.replace(node("a"), is_leaderless=True)], ["The swarm has no leader"]),
         ([msgspec.structs.replace(node("a"), is_locked=True)], ["This manager waits for the swarm's"]),
-        ([node("a", Reach(node_id="b", port_error="refused")), node("b")], ["From a to b: the swarm's port does not answer (refused); start the host and its swarmd"]),
+        ([node("a", Reach(node_id="b", port_error="refused")), node("b")], ["From a to b: .*port .*refused.*start the host"]),
         ([node("a", Reach(node_id="b", is_heard=False)), node("b", Reach(node_id="a", is_heard=False))], ["Between a and b: gossip does not arrive"]),
         ([node("a", Reach(node_id="b", small=False)), node("b")], ["From a to b: no packet of the overlay"]),
         ([node("a", Reach(node_id="b", small=False)), node("b", kept=Kept(failures=("x",)))], ["own problems first"]),
         ([node("a", Reach(node_id="b", small=False), overlay_port=4800), node("b")], ["comes back; open 4800/udp"]),
         ([node("a", Reach(node_id="b", small=True, full=False, full_bytes=8951)), node("b")], ["those of 8951 bytes do not"]),
-        ([node("a", Reach(node_id="b", small=True, full=False, largest_bytes=1230)), node("b")], ["mtu=1230`, the ingress network too. Encrypted ones need 1130."]),
-        ([node("a", Reach(node_id="b", small=True, full=False, largest_bytes=1230, tunnel_port=51820)), node("b")], ["mtu=1230`, the ingress network too. Encrypted ones need 1210."]),
-        ([node("a", Reach(node_id="b", small=False, tunnel_port=51999)), node("b")], ["comes back; open 51999/udp."]),
+        ([node("a", Reach(node_id="b", small=True, full=False, largest_bytes=1230)), node("b")], ["mtu=1230`.*ingress.*Encrypted.* 1130"]),
+        ([node("a", Reach(node_id="b", small=True, full=False, largest_bytes=1230, tunnel_port=51820)), node("b")], ["mtu=1230`.*ingress.*Encrypted.* 1210"]),
+        ([node("a", Reach(node_id="b", small=False, tunnel_port=51999)), node("b")], [r"comes back; open 51999/udp\."]),
         ([node("a", Reach(node_id="b", small=True, full=True, has_tcp=False)), node("b")], ["ethtool -K CARD tx-checksum-ip-generic off"]),
     ],
 )  # fmt: skip
 def test_what_lies_between_nodes_is_told_once(nodes: list[Answered], texts: list[str]) -> None:
     found = swarm_findings.findings(nodes)
     assert len(found) == len(texts)
-    assert all(text in one.text for text, one in zip(texts, found, strict=True))
+    assert all(re.search(text, one.text) for text, one in zip(texts, found, strict=True))
 
 
 def test_machines_with_one_hostname_are_told_apart() -> None:

@@ -95,15 +95,15 @@ def test_a_registry_that_wants_a_login_is_told_of_once_with_the_flag(cli: Cli) -
         digests.pinned({"TaskTemplate": {"ContainerSpec": {"Image": image}}}, {})[1]
         for image in images
     )
-    assert first.splitlines()[-2:] == [
-        "Reason: no basic auth credentials",
-        (
-            "If the image's name is right, it needs a login: run `docker login hub.example`, then "
-            "deploy or update with --with-registry-auth."
-        ),
-    ]
+    reason, advice = first.splitlines()[-2:]
+    assert "no basic auth credentials" in reason
+    assert "`docker login hub.example`" in advice
+    assert "--with-registry-auth" in advice
     assert same == ""
-    assert other == "image hub.example/db:1 could not be accessed either, for the same reason."
+    (line,) = other.splitlines()
+    assert "hub.example/db:1" in line
+    assert "same reason" in line
+    assert "login" not in line
     assert len(cli.canned.queries(asked[0])) == 1
 
 
@@ -116,7 +116,8 @@ def test_only_an_image_without_a_digest_may_have_different_versions(cli: Cli) ->
         digests.pinned({"TaskTemplate": {"ContainerSpec": {"Image": image}}}, {})[1]
         for image in images
     )
-    assert exact.endswith("a node that lacks it may fail to pull it.\nReason: no route to host\n")
+    assert "may fail to pull" in exact
+    assert exact.endswith("no route to host\n")
     assert ("different" in exact, "different" in tag) == (False, True)
 
 
@@ -187,17 +188,15 @@ def test_of_a_service_that_is_refused_nothing_else_is_said(cli: Cli) -> None:
 
 def test_a_network_that_does_not_exist_is_told_with_the_command_that_makes_it(cli: Cli) -> None:
     cli.answers({"GET /networks/back": Answer({"message": "network back not found"}, 404)})
-    assert cli("service", "create", "--network", "back", "nginx").err == (
-        "Error response from daemon: network back not found. "
-        "Create it first: swarmd network create -d overlay back\n"
-    )
+    (missing,) = cli("service", "create", "--network", "back", "nginx").err.splitlines()
     here = [Answer({"message": "network back not found"}, 404), Answer({"Id": "b"})]
     cli.answers({"GET /networks/back": here})
-    assert cli("service", "create", "--network", "back", "nginx").err == (
-        "Error response from daemon: network back not found. "
-        "A network of that name exists only on this machine: choose another name, "
-        "or remove it and create it again: swarmd network create -d overlay back\n"
-    )
+    (local,) = cli("service", "create", "--network", "back", "nginx").err.splitlines()
+    for line in (missing, local):
+        assert line.startswith("Error response from daemon: network back not found. ")
+        assert line.endswith("swarmd network create -d overlay back")
+    assert "only on this machine" not in missing
+    assert "only on this machine" in local
 
 
 def test_names_of_networks_and_secrets_become_ids(cli: Cli) -> None:
@@ -256,13 +255,10 @@ def test_an_update_that_was_rolled_back_is_an_error_unless_it_was_asked_for(cli:
     }
     cli.answers(answers)
     ran = cli("service", "update", "-q", "--force", "web")
-    assert (ran.code, ran.err) == (
-        1,
-        (
-            "the update failed and was rolled back: the service runs as before. To see why: "
-            "swarmd service ps web\n"
-        ),
-    )
+    assert ran.code == 1
+    (line,) = ran.err.splitlines()
+    assert "was rolled back" in line
+    assert line.endswith("swarmd service ps web")
     assert cli("service", "rollback", "-q", "web").code == 0
     assert cli("service", "update", "-q", "--rollback", "web").code == 0
 

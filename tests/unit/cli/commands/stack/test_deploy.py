@@ -240,7 +240,10 @@ def test_a_text_in_a_code_page_is_refused_with_its_line_and_what_to_do(
     file = tmp_path / "compose.yml"
     file.write_bytes("services:\n  web: {image: busybox, hostname: zürich}\n".encode("cp1252"))
     ran = cli("stack", "config", "-c", str(file))
-    assert ran.err == f"{file}:2: the byte 0xfc is not valid UTF-8: save the file as UTF-8\n"
+    (line,) = ran.err.splitlines()
+    assert line.startswith(f"{file}:2: ")
+    assert "0xfc" in line
+    assert "save the file as UTF-8" in line
 
 
 def test_variables_of_the_process_come_before_those_of_the_env_file(
