@@ -1,17 +1,16 @@
 """An asyncio loop in virtual time, whose every choice comes from a seed.
 
-The loop never waits, but moves the clock to the next timer. Ready callbacks are shuffled by the
+The selector never waits, but moves the clock to the next timer. Ready callbacks are shuffled by the
 seed, so that each seed gives another interleaving. Tasks and futures hash by their sequence number,
 so that sets of them iterate in the same order in every process. If nothing is scheduled and nothing
 is ready, the loop raises DeadlockError.
 """
 
 import asyncio
+import selectors
 from collections import deque
-from collections.abc import Callable, Coroutine, Generator
-from contextvars import Context, copy_context
-from heapq import heapify, heappop, heappush
-from math import ulp
+from collections.abc import Coroutine, Generator, Mapping
+from contextvars import Context
 from random import Random
 from typing import Any, TypeVar
 
@@ -21,10 +20,6 @@ T = TypeVar("T")
 _HASH_MULTIPLIER = 0x9E3779B97F4A7C15
 #: Cuts a hash to 60 bits.
 _HASH_MASK = (1 << 60) - 1
-#: Timers that are no further apart fire in the same turn.
-_RESOLUTION_S = 1e-9
-#: Among so few timers, the cancelled ones stay until they would come first.
-_FEW_TIMERS = 100
 
 
 class DeadlockError(RuntimeError):
@@ -61,63 +56,43 @@ class _Future(asyncio.Future[T]):
         return self is other
 
 
-class _Call:
-    """A scheduled callback, in place of asyncio's handles, whose aids for debugging are costly."""
-
-    __slots__ = ("args", "callback", "context", "waits_in")
-
-    def __init__(
-        self,
-        callback: Callable[..., object],
-        args: tuple[Any, ...],
-        context: Context | None,
-        waits_in: "_Timers | None" = None,
-    ) -> None:
-        #: None once the call is cancelled
-        self.callback: Callable[..., object] | None = callback
-        self.args = args
-        self.context = copy_context() if context is None else context
-        #: the timers among which it is, until it is due
-        self.waits_in = waits_in
-
-    def cancel(self) -> None:
-        """As `asyncio.Handle.cancel`."""
-        if self.callback is not None and self.waits_in is not None:
-            self.waits_in.cancelled_count += 1
-        self.callback = None
-        self.args = ()
-
-    def __lt__(self, _other: "_Call") -> bool:
-        return False  # Of two calls for the same time, neither is the earlier one.
-
-
-class _Timers:
-    """The calls that wait for their time."""
+class _VirtualTimeSelector(selectors.BaseSelector):
+    """A selector that advances virtual time instead of waiting."""
 
     def __init__(self) -> None:
-        self.heap: list[tuple[float, _Call]] = []
-        #: how many calls in the heap are cancelled
-        self.cancelled_count = 0
+        self.loop: SimLoop | None = None
+        self._map: dict[Any, selectors.SelectorKey] = {}
 
-    def drop_cancelled(self) -> None:
-        """Drop the cancelled calls that would come first, or all of them if they are many."""
-        heap = self.heap
-        if len(heap) > _FEW_TIMERS and 2 * self.cancelled_count > len(heap):
-            heap[:] = [timer for timer in heap if timer[1].callback is not None]
-            heapify(heap)
-            self.cancelled_count = 0
-        while heap and heap[0][1].callback is None:
-            heappop(heap)
-            self.cancelled_count -= 1
+    def register(self, *_: Any) -> selectors.SelectorKey:
+        """Raise RuntimeError, because the simulation has no file descriptors."""
+        raise RuntimeError("the simulation has no file descriptors")
+
+    def unregister(self, *_: Any) -> selectors.SelectorKey:
+        """Raise RuntimeError, because the simulation has no file descriptors."""
+        raise RuntimeError("the simulation has no file descriptors")
+
+    def select(self, timeout: float | None = None) -> list[tuple[selectors.SelectorKey, int]]:
+        """Let the time pass until the next timer."""
+        if timeout is None:
+            raise DeadlockError("deadlock: all tasks wait and nothing is scheduled")
+        if timeout > 0:
+            assert self.loop is not None
+            self.loop.now += timeout
+        return []
+
+    def close(self) -> None:
+        """Nothing to close."""
+
+    def get_map(self) -> Mapping[Any, selectors.SelectorKey]:
+        """Always empty."""
+        return self._map
 
 
-class SimLoop(asyncio.BaseEventLoop):
-    """One loop for all simulated processes.  It has no sockets, signals or threads."""
+class SimLoop(asyncio.SelectorEventLoop):
+    """One loop for all simulated processes."""
 
     #: BaseEventLoop's callbacks that are due
-    _ready: deque[_Call]
-    #: BaseEventLoop's flag that this turn is the last one
-    _stopping: bool
+    _ready: "deque[asyncio.Handle]"
 
     def __init__(self, seed: int) -> None:
         #: virtual seconds since the beginning
@@ -126,8 +101,9 @@ class SimLoop(asyncio.BaseEventLoop):
         self.steps = 0
         self._chance = Random(f"loop {seed}")
         self._sequence = 0
-        self._timers = _Timers()
-        super().__init__()
+        selector = _VirtualTimeSelector()
+        super().__init__(selector)
+        selector.loop = self
         self.set_task_factory(self._new_task)
         self.set_exception_handler(self._record_unhandled)
         #: The exceptions that nobody retrieved. Each is a bug.
@@ -136,31 +112,6 @@ class SimLoop(asyncio.BaseEventLoop):
     def time(self) -> float:
         """Virtual seconds."""
         return self.now
-
-    def call_soon(self, callback: Any, *args: Any, context: Context | None = None) -> Any:  # type: ignore[override]  # whatever it is given
-        """Run the callback in the next turn."""
-        call = _Call(callback, args, context)
-        self._ready.append(call)
-        return call
-
-    # Finalizers of asynchronous generators ask for this one, in the loop's own thread.
-    call_soon_threadsafe = call_soon  # type: ignore[assignment]  # as above
-
-    def call_later(  # type: ignore[override]  # whatever it is given
-        self, delay: float, callback: Any, *args: Any, context: Context | None = None
-    ) -> Any:
-        """Run the callback after these virtual seconds."""
-        call = _Call(callback, args, context, self._timers)
-        heappush(self._timers.heap, (self.now + delay, call))
-        return call
-
-    def call_at(  # type: ignore[override]  # whatever it is given
-        self, when: float, callback: Any, *args: Any, context: Context | None = None
-    ) -> Any:
-        """Run the callback at this virtual time."""
-        call = _Call(callback, args, context, self._timers)
-        heappush(self._timers.heap, (when, call))
-        return call
 
     def create_future(self) -> asyncio.Future[Any]:
         """A future with a stable hash."""
@@ -184,7 +135,6 @@ class SimLoop(asyncio.BaseEventLoop):
         self.unhandled.append(error or RuntimeError(str(context.get("message"))))
 
     def _run_once(self) -> None:
-        """Take one turn: run the calls that are ready, in a random order, and then the due timers."""
         ready = self._ready
         if len(ready) > 1:
             batch = list(ready)
@@ -192,42 +142,25 @@ class SimLoop(asyncio.BaseEventLoop):
             ready.clear()
             ready.extend(batch)
         self.steps += len(ready)
-        self._advance_time()
-        for _ in range(len(ready)):
-            call = ready.popleft()
-            if call.callback is not None:
-                try:
-                    call.context.run(call.callback, *call.args)
-                except (SystemExit, KeyboardInterrupt):
-                    raise
-                except BaseException as error:
-                    self.call_exception_handler({"exception": error})
+        # asyncio fires a timer up to its clock's resolution early.  The time has to follow, or code
+        # that sleeps again for the rest of a rounding error never reaches its deadline.
+        timers = self._scheduled  # type: ignore[attr-defined]  # of BaseEventLoop
+        resolution = self._clock_resolution  # type: ignore[attr-defined]  # of BaseEventLoop
+        if timers and self.now < timers[0].when() < self.now + resolution:
+            self.now = timers[0].when()
+        super()._run_once()  # type: ignore[misc]  # the turn of BaseEventLoop
 
-    def _advance_time(self) -> None:
-        """Go to the next timer unless a call is ready, and make the timers of this moment due."""
-        timers = self._timers
-        heap = timers.heap
-        # A timer fires up to the resolution early.  The time has to follow, or code that sleeps
-        # again for the rest of a rounding error never reaches its deadline.
-        if heap and self.now < heap[0][0] < self.now + _RESOLUTION_S:
-            self.now = heap[0][0]
-        if timers.cancelled_count:
-            timers.drop_cancelled()
-        if not (self._ready or self._stopping):
-            if not heap:
-                raise DeadlockError("deadlock: all tasks wait and nothing is scheduled")
-            if (pause_s := heap[0][0] - self.now) > 0:
-                self.now += pause_s
-        end = self.now + max(_RESOLUTION_S, ulp(self.now))
-        while heap and heap[0][0] < end:
-            _, call = heappop(heap)
-            call.waits_in = None
-            self._ready.append(call)
+    # The loop has no self-pipe, because nothing outside the simulation may wake it.
 
-    def close(self) -> None:
-        """Drop the calls that have not run."""
-        super().close()
-        self._timers.heap.clear()
+    def _make_self_pipe(self) -> None:
+        self._ssock = self._csock = None
+        self._internal_fds = 0
+
+    def _close_self_pipe(self) -> None:
+        """Do nothing, because there is no self-pipe."""
+
+    def _write_to_self(self) -> None:
+        """Do nothing. Only other threads would wake the loop, and there are none."""
 
     def run_in_executor(self, *_: Any) -> Any:  # type: ignore[override]  # whatever it is given
         """Raises RuntimeError: only ports use threads, and the simulated ports have none."""
