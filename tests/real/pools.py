@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.real.pages import run_in_shell
-from tests.real.swarm import RealSwarm
+from tests.real.swarm import COMMAND_S, RealSwarm
 
 
 def require_btrfs() -> None:
@@ -18,9 +18,11 @@ def require_btrfs() -> None:
         pytest.fail("btrfs is not installed: run `tools/system test`")
 
 
-def run_on(swarm: RealSwarm, number: int, command: str, status: int = 0) -> str:
+def run_on(
+    swarm: RealSwarm, number: int, command: str, status: int = 0, timeout_s: float = COMMAND_S
+) -> str:
     """The output of a command in that host's shell."""
-    printed, actual = run_in_shell(swarm, number, command, Path("/"))
+    printed, actual = run_in_shell(swarm, number, command, Path("/"), timeout_s)
     assert actual == status, f"{command}\n{printed}"
     return printed
 

@@ -23,6 +23,8 @@ services:
 volumes:
   data:
 """
+#: `protect` waits for a move into the pool, a mirror, a backup and a trial of it.
+_PROTECT_S = 400
 ROWS = "700"
 
 
@@ -60,7 +62,8 @@ class Database:
     def protect(self, location: str, keys: Keys) -> str:
         """The file for a rebuild goes to `swarmd` in the folder."""
         variables = " ".join((f"XDG_CONFIG_HOME={self.folder}", *keys.list_variables()))
-        return run_on(self.swarm, 1, f"{variables} swarmd protect --yes --backup-to {location} app")
+        command = f"{variables} swarmd protect --yes --backup-to {location} app"
+        return run_on(self.swarm, 1, command, timeout_s=_PROTECT_S)
 
     def query(self, statement: str) -> tuple[int, str]:
         """Wait for the server, and return its host with its answer or its error."""
