@@ -54,7 +54,7 @@ class Administrator:
         actual, output = host.tried(*argv, timeout_s=COMMAND_TIMEOUT_S)
         print(f"{host.name}$ {command}\n{output}")  # noqa: T201 - for a failure
         assert actual == status, output
-        return re.sub(r"(?m)^Using the manager .*\n", "", output)
+        return output
 
     def add_nodes(self, command: str) -> str:
         """The hosts reach no archive of packages, and no registry."""
@@ -74,8 +74,9 @@ class Administrator:
         self.type("swarmd up")
 
     def query(self, statement: str) -> str:
+        """Return the last line.  Notes on a dead manager may come before it."""
         psql = f"psql -h 127.0.0.1 -U postgres -Atc {shlex.quote(statement)}"
-        return self.type(f"swarmd exec -T -e PGPASSWORD=secret db {psql}").strip()
+        return self.type(f"swarmd exec -T -e PGPASSWORD=secret db {psql}").splitlines()[-1]
 
     def insert_rows(self) -> None:
         insert = f"INSERT INTO orders (item) SELECT random()::text FROM generate_series(1, {ROWS})"
