@@ -56,8 +56,8 @@ check: setup
 
 # AREA=TEXT: only the files whose path contains it.  Without bytecode, each daemon of a test would compile the source again.
 PYTEST = env -u PYTHONDONTWRITEBYTECODE $(BIN)/python -m pytest --instafail --durations=20 $(AREA:%=--area %)
-# Tests with engines wait for half of their time, so a processor takes two of them.
-WORKERS ?= $(shell expr 2 '*' $$(nproc))
+# Tests with engines wait for a part of their time.  More workers than this only slow each other down.
+WORKERS ?= $(shell expr $$(nproc) + 1)
 WITH_ENGINES = --numprocesses $(WORKERS) --maxprocesses 8
 
 quick-tests: setup

@@ -5,7 +5,7 @@
     wiki   is an app, with a generated password and a parameter
     site   follows a branch, and runs its second commit
 
-`tests/real/install/test_upgrade_data.py` upgrades such a swarm.
+`tests/real/upgrade/test_upgrade_data.py` upgrades such a swarm.
 """
 
 import contextlib

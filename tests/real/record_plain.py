@@ -7,7 +7,7 @@
     wiki_files  a single replica that writes to a host folder
     wiki_peers  three replicas on one volume name, each on a host of its own
 
-No file or command has a label of swarmd.  `tests/real/install/test_upgrade_plain.py` upgrades such a
+No file or command has a label of swarmd.  `tests/real/upgrade/test_upgrade_plain.py` upgrades such a
 swarm.
 """
 

@@ -4,7 +4,7 @@
     notes  was taken over from Docker Compose, and has written a row since
     diary  was taken over, has written a row, and was handed back
 
-`tests/real/install/test_upgrade_protected.py` upgrades such a swarm.
+`tests/real/upgrade/test_upgrade_protected.py` upgrades such a swarm.
 """
 
 import json

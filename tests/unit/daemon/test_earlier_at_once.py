@@ -1,7 +1,7 @@
 """Each recorded swarm comes up whole after all its hosts are upgraded at once.
 
 The leader's decisions are made on the recorded state, in the order in which a leader makes them.
-`tests/unit/manager/test_old_nodes.py` has whole daemons, and `tests/real/install/test_upgrade_at_once.py`
+`tests/unit/manager/test_old_nodes.py` has whole daemons, and `tests/real/upgrade/test_upgrade_at_once.py`
 has the releases' own code and containers.
 """
 

@@ -1,6 +1,6 @@
 """What the `docker` command has deployed on earlier versions is opened whole, with its data.
 
-`tests/real/install/test_upgrade_plain.py` goes on with such services on real hosts.
+`tests/real/upgrade/test_upgrade_plain.py` goes on with such services on real hosts.
 """
 
 import json

@@ -1,6 +1,6 @@
 """Protections, saves, take-overs and hand-backs of earlier versions are opened whole.
 
-`tests/real/install/test_upgrade_protected.py` goes on with such projects on real hosts.
+`tests/real/upgrade/test_upgrade_protected.py` goes on with such projects on real hosts.
 """
 
 import pytest
