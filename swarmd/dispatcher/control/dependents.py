@@ -17,6 +17,8 @@ class Dependents:
 
     def __init__(self) -> None:
         self._by_name: dict[str, dict[ServiceID, None]] = {}
+        #: the names of the watched services, which the view no longer has after their removal
+        self._names: dict[ServiceID, str] = {}
 
     def subscribe(self, view: View, service_id: ServiceID) -> None:
         """Subscribe to the services named in any of this service's specs.
@@ -26,20 +28,23 @@ class Dependents:
         for stored in view.specs_of(service_id).values():
             for name in (*list_watched_names(view, stored.spec), *neighbour_names(stored.spec)):
                 self._by_name.setdefault(name, {})[service_id] = None
+                if watched := view.service_named(name):
+                    self._names[watched.id] = name
 
     def take(self, view: View, changed: Iterable[ServiceID]) -> dict[ServiceID, None]:
         """End the subscriptions to the changed services, and return the subscribers."""
         subscribers: dict[ServiceID, None] = {}
         if self._by_name:
             for service_id in changed:
+                former_name = self._names.pop(service_id, "")
                 service = view.service(service_id)
-                if service is None:  # removed, so its name is unknown
-                    return subscribers | self.take_all()
-                subscribers |= self._by_name.pop(service.name.lower(), {})
+                name = service.name.lower() if service else former_name
+                subscribers |= self._by_name.pop(name, {})
         return subscribers
 
     def take_all(self) -> dict[ServiceID, None]:
         """End all subscriptions, and return the subscribers."""
         by_name = self._by_name
         self._by_name = {}
+        self._names = {}
         return {service_id: None for subscribers in by_name.values() for service_id in subscribers}

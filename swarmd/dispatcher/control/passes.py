@@ -56,7 +56,7 @@ from swarmd.dispatcher.control.stopping import start_tasks, stop_tasks
 from swarmd.dispatcher.control.update import update
 from swarmd.dispatcher.scheduler.filters import priority_of
 from swarmd.dispatcher.scheduler.place import needs_usage, place
-from swarmd.model.ids import NetworkID, NodeID, ServiceID
+from swarmd.model.ids import NetworkID, NodeID, ServiceID, TaskID
 from swarmd.model.service import Service
 from swarmd.model.settings import is_one_off, is_sticky
 from swarmd.model.spec import ModeKind
@@ -77,6 +77,8 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
     wakes: dict[ServiceID, Timestamp]
     #: services with tasks that found no place or no address, or that wait for their turn to move
     waiting: frozenset[ServiceID]
+    #: those of them that wait only for a change of a node, or of a service that they depend on
+    blocked: frozenset[ServiceID] = frozenset()
     #: services that could not be finished in one round
     unfinished: frozenset[ServiceID]
     #: whether some waiting service can be placed only in a round that has `DirtySet.usage`
@@ -108,8 +110,9 @@ def control(view: View, dirty_set: DirtySet, now: Timestamp) -> Plan:
         draft.add(dismiss_claims(draft.after, now))
     steps = {service_id: _reconcile(draft, dirty_set, service_id, now) for service_id in dirty_ids}
     by_priority = sorted(dirty_ids, key=lambda service_id: -priority_of(draft.after, service_id))
+    blocked_tasks: set[TaskID] = set()
     is_fully_placed = {
-        service_id: _allocate_and_place(draft, service_id, now, dirty_set.usage)
+        service_id: _allocate_and_place(draft, service_id, now, dirty_set.usage, blocked_tasks)
         for service_id in by_priority
     }
     services = filter(None, map(draft.after.service, dirty_ids))
@@ -118,6 +121,12 @@ def control(view: View, dirty_set: DirtySet, now: Timestamp) -> Plan:
         draft.add(allocate_nodes(draft.after))
         draft.add(allocate_bridge_nodes(draft.after))
     draft.add(unused(view, draft.after, draft.deletes))
+    unplaced = {service_id: _find_unplaced(draft.after, service_id) for service_id in dirty_ids}
+    waiting = frozenset(
+        service_id
+        for service_id in dirty_ids
+        if steps[service_id].is_waiting or unplaced[service_id]
+    )
     return Plan(
         changes=tuple(draft.changes()),
         wakes={
@@ -125,10 +134,11 @@ def control(view: View, dirty_set: DirtySet, now: Timestamp) -> Plan:
             for service_id, step in steps.items()
             if step.wake_at is not None
         },
-        waiting=frozenset(
+        waiting=waiting,
+        blocked=frozenset(
             service_id
-            for service_id in dirty_ids
-            if steps[service_id].is_waiting or _has_unplaced_tasks(draft.after, service_id)
+            for service_id in waiting
+            if not steps[service_id].is_waiting and unplaced[service_id] <= blocked_tasks
         ),
         unfinished=frozenset(
             service_id
@@ -201,9 +211,9 @@ def _passes_for_mode(view: View, service: Service) -> tuple[Pass, ...]:
 
 
 def _allocate_and_place(
-    draft: Draft, service_id: ServiceID, now: Timestamp, usage: Usage | None
+    draft: Draft, service_id: ServiceID, now: Timestamp, usage: Usage | None, blocked: set[TaskID]
 ) -> bool:
-    """Allocate addresses and place the service's tasks.
+    """Allocate addresses and place the service's tasks; for `blocked`, see `place`.
 
     Return False if the round's limit was reached, so that more may remain.
     """
@@ -222,7 +232,9 @@ def _allocate_and_place(
         draft.add(follow_data(draft.after, service, now))
     if usage is None and needs_usage(draft.after, service):
         return len(allocations) < CHANGE_TASKS
-    placed_count = draft.add(place(draft.after, service, now, most=CHANGE_TASKS, usage=usage or {}))
+    placed_count = draft.add(
+        place(draft.after, service, now, most=CHANGE_TASKS, usage=usage or {}, blocked=blocked)
+    )
     if placed_count < CHANGE_TASKS:
         draft.add(preempt(draft.after, service, now))
     draft.add(settle_spared(draft.after, service))
@@ -251,8 +263,8 @@ def _find_nodes_without_address(view: View, service_id: ServiceID) -> list[NodeI
     ]
 
 
-def _has_unplaced_tasks(view: View, service_id: ServiceID) -> bool:
+def _find_unplaced(view: View, service_id: ServiceID) -> set[TaskID]:
     new = TaskState.NEW
     pending = TaskState.PENDING
     tasks = view.tasks_of(service_id).values()
-    return any(task.is_wanted for task in tasks if task.status.state in (new, pending))
+    return {task.id for task in tasks if task.status.state in (new, pending) and task.is_wanted}

@@ -4,7 +4,9 @@ The control loop works in *rounds*, and takes each round's services from this qu
 I/O.  A change in the store marks the services that it may affect as *dirty*.  The result of a
 round, its `Plan`, says when a service must be processed again even if nothing changes.  A service
 with unplaced tasks is *waiting*, and is *released* (marked dirty again) when any node changes or
-any task ends.  A new leader marks everything dirty and works through it in several rounds.
+any task ends.  But if it is *blocked* (`Plan.blocked`), only a node's change releases it, and
+`Dependents` watches the services that it depends on.  A new leader marks everything dirty and works
+through it in several rounds.
 """
 
 import heapq
@@ -35,6 +37,16 @@ LOOK_NODES = 50_000
 _IGNORED_STATES = (TaskState.ACCEPTED, TaskState.PREPARING, TaskState.READY, TaskState.STARTING)
 
 
+class _Sleepers:
+    """Services that are left alone until they are released together."""
+
+    def __init__(self) -> None:
+        self.ids: set[ServiceID] = set()
+        #: whether they were released while a round was under way.  That round may not have seen the
+        #: change, so the services that it adds are released too
+        self.was_released = False
+
+
 class WorkQueue:
     """Tracks which services the leader has to process, and when."""
 
@@ -44,11 +56,9 @@ class WorkQueue:
         #: (when, service); entries that `_wakes` no longer has are stale
         self._wake_heap: list[tuple[Timestamp, ServiceID]] = []
         self._wakes: dict[ServiceID, Timestamp] = {}
-        #: the services that wait for a change elsewhere (see `Plan.waiting`)
-        self._waiting: set[ServiceID] = set()
-        #: whether the waiting services were released while a round was under way.  That round may
-        #: not have seen the change, so the services that it leaves waiting are released too
-        self._was_released = False
+        #: the waiting services that are not blocked
+        self._waiting = _Sleepers()
+        self._blocked = _Sleepers()
         #: services with a priority that are waiting, or in the current round
         self._preemptors: set[ServiceID] = set()
         self._dependents = Dependents()
@@ -115,12 +125,15 @@ class WorkQueue:
         if Kind.CLUSTER in kinds:
             self.everything(view)
         if Kind.SERVICE in kinds and view.cluster is not None and view.cluster.quotas:
-            self.release_waiting()  # a service may have freed quota, though no task ends
+            self._release(self._waiting)  # a service may have freed quota, though no task ends
         if Kind.SERVICE in kinds and any(
             network.spec.is_encrypted for network in view.networks().values()
         ):
-            self.release_waiting()  # likewise, it may have given up the port of encrypted networks
+            self._release(
+                self._waiting
+            )  # likewise, it may have given up the port of encrypted networks
         if Kind.NODE in kinds:
+            self._release(self._blocked)
             self._dirty.update(self._dependents.take_all())
             candidates = self._node_watchers if self._knows_watchers else view.services()
             self._node_watchers = {
@@ -130,14 +143,14 @@ class WorkQueue:
             self._dirty.update(dict.fromkeys(sorted(self._node_watchers)))
         if Kind.NODE in kinds or Kind.NETWORK in kinds or Kind.CLUSTER in kinds:
             self._has_node_work = True
-            self.release_waiting()
+            self._release(self._waiting)
 
     def _mark_preemptors(self, view: View, touched: Sequence[Touched]) -> None:
         if self._preemptors and any(_affects_preemption(view, change) for change in touched):
             self._dirty.update(dict.fromkeys(sorted(self._preemptors)))
             if any(change.kind is Kind.SERVICE for change in touched):
                 # If a priority has changed, room may no longer be held for that service.
-                self.release_waiting()
+                self._release(self._waiting)
 
     def _mark_payload_users(self, view: View, change: Touched) -> None:
         """Mark the services dirty that use any revision of the changed secret or config."""
@@ -194,7 +207,7 @@ class WorkQueue:
                 self._mark_homes(view, [home_label(binding.owner or binding.id, 1)])
                 self._mark_mounters(view, binding.folders)
             return
-        self.release_waiting()
+        self._release(self._waiting)
         if record := view.volumes().get(change.id):
             self._mark_homes(view, record.homes)
             self._mark_mounters(view, [record.name])
@@ -205,11 +218,11 @@ class WorkQueue:
 
     def _release_if_wait_ends(self, view: View, change: Touched) -> None:
         if _may_end_wait(view, change):
-            self.release_waiting()
+            self._release(self._waiting)
 
     def _on_operation_change(self, view: View, change: Touched) -> None:
         """Release the tasks that wait, and examine those that have run on for a drain's move."""
-        self.release_waiting()
+        self._release(self._waiting)
         move = view.operations().get(change.id)
         if move and move.is_for_drain and not move.is_under_way:
             self._mark_homes(view, [home_label(move.service, move.slot)])
@@ -226,13 +239,18 @@ class WorkQueue:
             return
         self._dirty[change.service_id] = None
         if task is None or task.is_terminal:
-            self.release_waiting()
+            self._release(self._waiting)
 
     def release_waiting(self) -> None:
-        """Mark the waiting services dirty, including those of the round that is under way."""
-        self._was_released = True
-        self._dirty.update(dict.fromkeys(sorted(self._waiting)))
-        self._waiting.clear()
+        """Mark all waiting services dirty, also the blocked ones."""
+        self._release(self._waiting)
+        self._release(self._blocked)
+
+    def _release(self, sleepers: _Sleepers) -> None:
+        """Mark these services dirty, including those that the round under way will add."""
+        sleepers.was_released = True
+        self._dirty.update(dict.fromkeys(sorted(sleepers.ids)))
+        sleepers.ids.clear()
 
     # ---- rounds
 
@@ -246,7 +264,7 @@ class WorkQueue:
         self._mark_due(now)
         has_nodes = self._has_node_work
         self._has_node_work = False
-        self._was_released = False
+        self._waiting.was_released = self._blocked.was_released = False
         batch: list[ServiceID] = []
         size = 0
         max_services = LOOK_NODES // max(1, len(view.nodes()))
@@ -258,7 +276,8 @@ class WorkQueue:
         for service_id in batch:
             del self._dirty[service_id]
             self._wakes.pop(service_id, None)
-            self._waiting.discard(service_id)
+            self._waiting.ids.discard(service_id)
+            self._blocked.ids.discard(service_id)
             self._dependents.subscribe(view, service_id)
         self._preemptors.update(service_id for service_id in batch if priority_of(view, service_id))
         return DirtySet(services=tuple(batch), has_nodes=has_nodes)
@@ -266,13 +285,15 @@ class WorkQueue:
     def planned(self, plan: Plan) -> None:
         """Record the remaining work and the wake-up times of a committed plan."""
         self._dirty.update(dict.fromkeys(sorted(plan.unfinished)))
-        self._waiting |= plan.waiting
-        if self._was_released:
-            self.release_waiting()
+        self._waiting.ids |= plan.waiting - plan.blocked
+        self._blocked.ids |= plan.blocked
+        for sleepers in (self._waiting, self._blocked):
+            if sleepers.was_released:
+                self._release(sleepers)
         self._preemptors = {
             service_id
             for service_id in self._preemptors
-            if service_id in self._waiting or service_id in self._dirty
+            if service_id in self._waiting.ids or service_id in self._dirty
         }
         for service_id, at in plan.wakes.items():
             self._wakes[service_id] = at

@@ -91,6 +91,8 @@ class Filter(msgspec.Struct, frozen=True, kw_only=True):
     on_placed: Callable[[Node], None] | None = None
     #: the tally of a GROUP_BY, whose refusals end when the other domains have caught up
     grouping: Tally | None = None
+    #: whether the node's record and the service's specs alone decide, and no task or network
+    is_static: bool = False
 
 
 def _format_nodes(count: int) -> str:
@@ -429,6 +431,7 @@ def _ready_filter(view: View) -> Filter:
         tell=lambda candidate: refusals.not_ready(
             candidate.node, refer_to_node(view, candidate.node)
         ),
+        is_static=True,
     )
 
 
@@ -445,6 +448,7 @@ def _feature_filter(spec: ServiceSpec, *, has_image_volumes: bool) -> Filter | N
         passes=lambda candidate: candidate.node.feature_level >= LEVEL_0_7,
         explain=lambda count: f"swarmd too old on {_format_nodes(count)}",
         tell=lambda candidate: refusals.too_old(candidate.node),
+        is_static=True,
     )
 
 
@@ -458,6 +462,7 @@ def _encryption_filter(spec: ServiceSpec) -> Filter | None:
         ),
         explain=lambda count: f"no encryption on {_format_nodes(count)}",
         tell=lambda _: refusals.NO_ENCRYPTION,
+        is_static=True,
     )
 
 
@@ -506,6 +511,7 @@ def _grants_filter(spec: ServiceSpec) -> Filter | None:
         passes=lambda candidate: not missing_grants(options, candidate.node.grants),
         explain=lambda count: f"{', '.join(needed)} not allowed on {_format_nodes(count)}",
         tell=lambda candidate: refusals.not_allowed(missing_grants(options, candidate.node.grants)),
+        is_static=True,
     )
 
 
@@ -542,6 +548,7 @@ def _plugin_filter(spec: ServiceSpec) -> Filter | None:
         passes=lambda candidate: has_plugins(candidate.node, needed),
         explain=lambda count: f"missing plugin on {_format_nodes(count)}",
         tell=lambda _: refusals.no_plugin(needed),
+        is_static=True,
     )
 
 
@@ -559,6 +566,7 @@ def _constraint_filter(view: View, spec: ServiceSpec) -> Filter | None:
         tell=lambda candidate: refusals.constraints(
             expressions, candidate.node, refer_to_node(view, candidate.node)
         ),
+        is_static=True,
     )
 
 
@@ -573,6 +581,7 @@ def _platform_filter(spec: ServiceSpec) -> Filter | None:
         ),
         explain=lambda count: f"unsupported platform on {_format_nodes(count)}",
         tell=lambda candidate: refusals.platform(platforms, candidate.node),
+        is_static=True,
     )
 
 
@@ -603,6 +612,7 @@ def _taints_filter(labels: Mapping[str, str]) -> Filter:
         passes=lambda candidate: not untolerated(candidate.node.spec.labels, labels),
         explain=lambda count: f"untolerated taint on {_format_nodes(count)}",
         tell=lambda candidate: refusals.tainted(untolerated(candidate.node.spec.labels, labels)),
+        is_static=True,
     )
 
 

@@ -40,7 +40,7 @@ from swarmd.dispatcher.scheduler.local_volumes import find_volume_node
 from swarmd.dispatcher.scheduler.partners import Pairing
 from swarmd.dispatcher.scheduler.quota import waiting_for_room
 from swarmd.dispatcher.scheduler.ranking import Ranking
-from swarmd.dispatcher.scheduler.readiness import waiting_for, waits
+from swarmd.dispatcher.scheduler.readiness import Wait, waiting_for, waits
 from swarmd.dispatcher.scheduler.resources import claim
 from swarmd.dispatcher.scheduler.spread import spread
 from swarmd.dispatcher.scheduler.stateful import (
@@ -98,10 +98,11 @@ _CONFIRMED = "scheduler confirmed task can run on preassigned node"
 
 
 class _RoundContext(msgspec.Struct, frozen=True):
-    """The time of a round, and the nodes' measured usage then."""
+    """The time of a round, the nodes' measured usage then, and the tasks found to be blocked."""
 
     now: Timestamp
     usage: Usage
+    blocked: set[TaskID]
 
 
 def needs_usage(view: View, service: Service) -> bool:
@@ -112,14 +113,18 @@ def needs_usage(view: View, service: Service) -> bool:
 
 
 def place(
-    view: View, service: Service, now: Timestamp, *, most: int, usage: Usage
+    view: View, service: Service, now: Timestamp, *, most: int, usage: Usage, blocked: set[TaskID]
 ) -> Iterator[Change]:
     """Assign nodes to the service's pending tasks, or record why none fits.
 
     The caller must apply each group's changes to `view` before it asks for more, or two groups get
     the same resources.  At most `most` changes are yielded, and at that limit there may be more to
     do.
+
+    The tasks that are *blocked* are added to `blocked`.  They wait for a service that they depend
+    on, or for a node with other properties, so no room that others free can help them.
     """
+    context = _RoundContext(now, usage, blocked)
     pending = TaskState.PENDING
     tasks = view.tasks_of(service.id).values()
     waiting = [task for task in tasks if task.status.state is pending and task.is_wanted]
@@ -127,7 +132,7 @@ def place(
         return
     versions = view.specs_of(service.id).values()
     if any(dependencies(stored.spec) or find_awaited_save(view, stored) for stored in versions):
-        errors = _dependency_errors(view, service, waiting, now)
+        errors = _dependency_errors(view, service, waiting, context)
         changes = _take_new(view, errors.values(), most)
         yield from changes
         most -= len(changes)
@@ -145,24 +150,27 @@ def place(
         yield from changes
         most -= len(changes)
         waiting = [task for task in waiting if task.id not in messages]
-    yield from _place(view, service, waiting, _RoundContext(now, usage), most)
+    yield from _place(view, service, waiting, context, most)
 
 
 def _dependency_errors(
-    view: View, service: Service, waiting: Sequence[Task], now: Timestamp
+    view: View, service: Service, waiting: Sequence[Task], context: _RoundContext
 ) -> dict[TaskID, Change]:
     """Return the tasks that their version's dependencies keep waiting, each with its new status."""
+    now = context.now
     cleanliness = Cleanliness(view, service)
     since = min(task.created_at for task in waiting)
-    messages: dict[Version, str] = {}
+    waits_by_version: dict[Version, list[Wait]] = {}
     errors = {}
     for task in waiting:
         version = service.spec_version if cleanliness.is_clean(task) else task.spec_version
         stored = view.specs_of(service.id)[version]
-        if version not in messages:
-            messages[version] = waiting_for(waits(view, stored, since))
-        if messages[version]:
-            errors[task.id] = _keep_pending(task, messages[version], now, Cause.DEPENDENCY_UNMET)
+        if version not in waits_by_version:
+            waits_by_version[version] = waits(view, stored, since)
+        if unmet := waits_by_version[version]:
+            errors[task.id] = _keep_pending(task, waiting_for(unmet), now, Cause.DEPENDENCY_UNMET)
+            if all(wait.service for wait in unmet):
+                context.blocked.add(task.id)
         elif task.not_before > now and dependencies(stored.spec):
             # A dependency may fail during the restart delay, so it is checked when that ends.
             errors[task.id] = _keep_pending(task, "", now, Cause.WAIT_OVER)
@@ -228,6 +236,7 @@ class _GroupPlacer:
     ) -> None:
         self._view = view
         self._now = context.now
+        self._blocked = context.blocked
         self._tasks = list(tasks)
         self._spec: ServiceSpec = view.spec_of(tasks[0])
         self._filters: list[Filter] = pipeline(view, tasks[0])
@@ -265,6 +274,8 @@ class _GroupPlacer:
             if not (placed and self._on_placed_hooks):
                 message = self._explain_refusals()
                 left = self._tasks[self._next_index :]
+                if all(self._filters[position].is_static for position in self._refusals):
+                    self._blocked.update(task.id for task in left)
                 return [*self._changes, *(_keep_pending(task, message, self._now) for task in left)]
         return self._changes  # these make the service dirty, so the next round continues
 
@@ -459,7 +470,8 @@ def needs_room_of(view: View, service: Service, task: Task, old: Task, now: Time
     """Return whether a pending task finds no node now, and the end of `old` would let one be placed."""
 
     def simulate(state: View) -> list[TaskID]:
-        changes = place(state, service, now, most=len(state.tasks_of(service.id)), usage={})
+        task_count = len(state.tasks_of(service.id))
+        changes = place(state, service, now, most=task_count, usage={}, blocked=set())
         return [change.record.id for change in changes if isinstance(change, PutTask)]
 
     placed_ids_now = simulate(view)
