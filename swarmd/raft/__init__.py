@@ -25,6 +25,7 @@ Ousterhout, and "diss." is Ongaro's dissertation.
     core               one member without I/O, assembled from the modules below
     guard              the filter that every message passes, out and in
     prevote_readindex  pre-votes and reads
+    backoff            lengthens the election timeouts while leaders do not last
     catchup            decides when a learner has caught up, and may become a voter
     membership         who votes, as a function of snapshot and log
     syncobj            adapts pysyncobj; no other module imports that library

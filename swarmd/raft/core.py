@@ -27,6 +27,7 @@ import msgspec
 from swarmd.errors import NotFoundError, PreconditionError, StateError
 from swarmd.ports import Seconds
 from swarmd.raft import messages as m
+from swarmd.raft.backoff import Backoff
 from swarmd.raft.catchup import CatchUp
 from swarmd.raft.guard import Guard, Post
 from swarmd.raft.interface import (
@@ -97,6 +98,8 @@ class Core:
             self.me, self.log, translator, self.transfers, self, self._config
         )
         self.guard.syncobj = self.syncobj
+        self._backoff = Backoff(self.syncobj.term)
+        self._ticked_at = now
         if image is not None:
             self.syncobj.start_at(self.transfers.index)
             self._machine.install(self.transfers.index, slices(image))
@@ -139,6 +142,7 @@ class Core:
     def tick(self, now: Seconds) -> None:
         """Advance the timers and process the queued proposals."""
         self._set_clock(now)
+        self._adjust_timeouts(now)
         self.syncobj.tick()
         self._sync_peer_roles_if_changed()
         self.guard.restore_withheld()
@@ -147,6 +151,17 @@ class Core:
             for learner in self.configuration.learners:
                 match = self.syncobj.match_index(learner)
                 self._catch_up.observe(learner, match=match, last=self.log.last_index, now=now)
+
+    def _adjust_timeouts(self, now: Seconds) -> None:
+        # A leader's heartbeats are as late as its ticks.
+        heartbeat_at = self._ticked_at if self.syncobj.leads else self.guard.leader_heard_at
+        self._ticked_at = now
+        is_leader_late = now - heartbeat_at >= self._config.election_min_s
+        self._backoff.observe(self.syncobj.term, now, is_leader_late=is_leader_late)
+        factor = self._backoff.factor(now)
+        self.syncobj.set_election_timeouts(
+            factor * self._config.election_min_s, factor * self._config.election_max_s
+        )
 
     def take_early(self) -> list[Post]:
         """Take the messages that may be sent before this turn's log is durable."""

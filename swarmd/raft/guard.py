@@ -349,7 +349,7 @@ class Guard:
 
     def _has_live_leader(self) -> bool:
         """Return whether we lead, or heard from a leader within the shortest election timeout."""
-        return self.syncobj.leads or self.now - self.leader_heard_at < self._config.election_min_s
+        return self.syncobj.leads or self.now - self.leader_heard_at < self.syncobj.election_min_s
 
     def _on_election(self, peer: RaftID, message: m.RequestVote | m.Vote | m.TimeoutNow) -> None:
         """Pass an election message to pysyncobj, but answer a stale candidate with our term."""

@@ -120,7 +120,8 @@ class RaftConfig(msgspec.Struct, frozen=True, kw_only=True):
     #: interval of the leader's heartbeats
     heartbeat_s: Seconds = 0.1
     #: the shortest election timeout, which must exceed three heartbeats; a follower without a
-    #: leader campaigns after a random time between this and `election_max_s`
+    #: leader campaigns after a random time between this and `election_max_s`.  `backoff` may
+    #: lengthen both
     election_min_s: Seconds = 0.5
     #: the longest election timeout; a leader also steps down after this long without contact with a
     #: majority

@@ -216,7 +216,7 @@ class RaftDriver:
         last_turn = 0
         stalled_checks = 0
         while True:
-            await asyncio.sleep(self._config.election_max_s / _WATCHDOG_CHECKS)
+            await asyncio.sleep(core.syncobj.election_max_s / _WATCHDOG_CHECKS)
             stalled_checks = stalled_checks + 1 if self._turn_count == last_turn else 0
             last_turn = self._turn_count
             is_hung = stalled_checks > _WATCHDOG_CHECKS and len(core.configuration.voters) > 1
@@ -407,7 +407,7 @@ class RaftDriver:
         future = self._barriers.add()
         self._serve_reads(core)
         try:
-            async with asyncio.timeout(2 * self._config.election_max_s):
+            async with asyncio.timeout(2 * core.syncobj.election_max_s):
                 return await future
         except TimeoutError as error:
             raise NoQuorumError("no majority of raft members answers") from error
@@ -453,7 +453,7 @@ class RaftDriver:
 
         unsubscribe = self.subscribe(check_stepped_down)
         try:
-            async with asyncio.timeout(3 * self._config.election_max_s):
+            async with asyncio.timeout(3 * core.syncobj.election_max_s):
                 await stepped_down.wait()
         except TimeoutError as error:
             raise UnavailableError(f"{self._successor} did not take over") from error
@@ -477,7 +477,7 @@ class RaftDriver:
         if core is None or self._is_stuck:
             return False
         silence_s = self._ports.clock.monotonic() - core.guard.leader_heard_at
-        return core.syncobj.leads or silence_s < self._config.election_max_s
+        return core.syncobj.leads or silence_s < core.syncobj.election_max_s
 
     @property
     def has_one_voter(self) -> bool:

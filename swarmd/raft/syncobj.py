@@ -245,6 +245,16 @@ class SyncObjAdapter(SyncObj):  # type: ignore[misc]  # pysyncobj has no types
         node = self._getLeader()
         return None if node is None else RaftID(node.id)
 
+    @property
+    def election_min_s(self) -> Seconds:
+        """The shortest election timeout now."""
+        return float(self.conf.raftMinTimeout)
+
+    @property
+    def election_max_s(self) -> Seconds:
+        """The longest election timeout now."""
+        return float(self.conf.raftMaxTimeout)
+
     def voters_but_me(self) -> list[RaftID]:
         """Return the other voters, as pysyncobj counts them; sorted."""
         return sorted(RaftID(node.id) for node in self.otherNodes)
@@ -296,6 +306,11 @@ class SyncObjAdapter(SyncObj):  # type: ignore[misc]  # pysyncobj has no types
     @property
     def _has_peers(self) -> bool:
         return bool(self.otherNodes or self.readonlyNodes)
+
+    def set_election_timeouts(self, min_s: Seconds, max_s: Seconds) -> None:
+        """Set the timeouts for the next deadline.  Without a majority, a leader lasts `max_s`."""
+        self.conf.raftMinTimeout = min_s
+        self.conf.raftMaxTimeout = self.conf.leaderFallbackTimeout = max_s
 
     def set_next_index(self, member: RaftID, index: int) -> None:
         """Set the next index to send to a voter or learner."""
