@@ -13,6 +13,7 @@ a service that is not due changes nothing.
 loop             waits, plans, commits (the only I/O)
 passes           the sequence of passes
 work_queue       which services are due, and when
+pace             sizes the rounds by the time that the last one took
 dependents       finds the services whose placement depends on a service
 draft            a copy of the store in which passes see each other's changes
 step             what a pass returns

@@ -12,6 +12,7 @@ from collections.abc import Awaitable, Callable, Sequence
 
 import msgspec
 
+from swarmd.dispatcher.control import pace
 from swarmd.dispatcher.control.passes import Plan, control
 from swarmd.dispatcher.control.work_queue import WorkQueue
 from swarmd.errors import SwarmError
@@ -48,6 +49,8 @@ class ControlLoop:
         self._store = store
         self._contact = Contact(store.now(), is_silent)
         self._work_queue = WorkQueue()
+        #: the most tasks that the next round examines
+        self._round_limit = pace.FEWEST_TASKS
         self._changed = asyncio.Event()
         self._needs_usage = asyncio.Event()
         self._usage: Usage = {}
@@ -104,14 +107,21 @@ class ControlLoop:
         self._changed.clear()
 
     async def _run_round(self) -> None:
-        dirty_set = self._work_queue.take(self._store.glance(), self._store.now())
+        dirty_set = self._work_queue.take(
+            self._store.glance(), self._store.now(), self._round_limit
+        )
         has_backlog = self._work_queue.is_due(self._store.now())
         usage = self._usage if self._store.now() < self._usage_valid_until else None
         dirty_set = msgspec.structs.replace(dirty_set, usage=usage, contact=self._contact)
         plans: list[Plan] = []
 
         def decide(view: View, now: Timestamp) -> Sequence[Change]:
+            read_clock = asyncio.get_running_loop().time
+            began_at = read_clock()
             plans.append(control(view, dirty_set, now))
+            self._round_limit = pace.choose_limit(
+                self._round_limit, dirty_set.task_count, read_clock() - began_at
+            )
             return plans[-1].changes
 
         try:

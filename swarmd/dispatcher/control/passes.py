@@ -91,6 +91,8 @@ class DirtySet(msgspec.Struct, frozen=True, kw_only=True):
     services: tuple[ServiceID, ...]
     #: whether nodes, networks or the cluster changed
     has_nodes: bool
+    #: an estimate of the tasks that the passes will examine
+    task_count: int = 0
     #: the measured usage of the nodes that answered; None if it has to be collected first
     usage: Usage | None = {}
     #: whether schedules start the runs that are due

@@ -14,6 +14,7 @@ from collections.abc import Collection, Iterable, Sequence
 from typing import assert_never
 
 from swarmd.dispatcher.control.dependents import Dependents
+from swarmd.dispatcher.control.pace import MOST_TASKS
 from swarmd.dispatcher.control.passes import DirtySet, Plan
 from swarmd.dispatcher.scheduler.filters import priority_of
 from swarmd.dispatcher.scheduler.holders import list_sources
@@ -27,8 +28,6 @@ from swarmd.store.entry import Kind
 from swarmd.store.rows import ROW_OF
 from swarmd.store.view import View
 
-#: The most tasks that one round examines, so that it does not block the event loop for long.
-LOOK_TASKS = 400
 #: The limit on a round's services multiplied by the swarm's nodes, because placing a task may
 #: examine every node.
 LOOK_NODES = 50_000
@@ -259,8 +258,8 @@ class WorkQueue:
         self._mark_due(now)
         return bool(self._dirty) or self._has_node_work
 
-    def take(self, view: View, now: Timestamp) -> DirtySet:
-        """Take the work for the next round: oldest first, up to the limit of one round."""
+    def take(self, view: View, now: Timestamp, limit: int = MOST_TASKS) -> DirtySet:
+        """Take the work for the next round: oldest first, up to `limit` tasks, or one service."""
         self._mark_due(now)
         has_nodes = self._has_node_work
         self._has_node_work = False
@@ -269,9 +268,10 @@ class WorkQueue:
         size = 0
         max_services = LOOK_NODES // max(1, len(view.nodes()))
         for service_id in self._dirty:
-            size += _estimate_work(view, service_id)
-            if batch and (size > LOOK_TASKS or len(batch) >= max_services):
+            work = _estimate_work(view, service_id)
+            if batch and (size + work > limit or len(batch) >= max_services):
                 break
+            size += work
             batch.append(service_id)
         for service_id in batch:
             del self._dirty[service_id]
@@ -280,7 +280,7 @@ class WorkQueue:
             self._blocked.ids.discard(service_id)
             self._dependents.subscribe(view, service_id)
         self._preemptors.update(service_id for service_id in batch if priority_of(view, service_id))
-        return DirtySet(services=tuple(batch), has_nodes=has_nodes)
+        return DirtySet(services=tuple(batch), has_nodes=has_nodes, task_count=size)
 
     def planned(self, plan: Plan) -> None:
         """Record the remaining work and the wake-up times of a committed plan."""
