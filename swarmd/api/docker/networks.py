@@ -28,15 +28,17 @@ _STATUS_SINCE = (1, 52)
 
 
 async def list_(call: Call) -> Response:
-    """List the cluster's networks.
+    """List the cluster's networks, or only those that the request's path may mean.
 
     A client that looks up a network for a service passes `scope=swarm`.  The list then includes the
     engine's predefined networks, which every node has.
     """
     version = call.request.version
+    reference = call.request.params.get("id", "")
     networks = (
         network
         for network in call.view.networks().values()
+        if network.id.startswith(reference) or network.spec.name == reference
         if sees(call.rights, "network", network.spec)
     )
     encoded_networks = (encode(network, version, _members(call, network)) for network in networks)
@@ -50,8 +52,7 @@ async def list_(call: Call) -> Response:
 
 def _members(call: Call, network: Network) -> Mapping[str, Any]:
     """Return the members of the network if the request inspects it, and otherwise nothing."""
-    reference = call.request.params.get("id", "")
-    if not reference or not (network.spec.name == reference or network.id.startswith(reference)):
+    if not call.request.params.get("id"):
         return {}
     if not call.rights.sees(stack_of(network.spec)):  # its members belong to other stacks
         return {}
@@ -104,7 +105,7 @@ class ForwardedNetworks:
         self._local_networks = here
 
     async def list(self, request: Request) -> Sequence[bytes]:
-        """List the cluster's networks.  A worker lists only those in which it has tasks."""
+        """As `ClusterNetworks.list`.  A worker lists only those in which it has tasks."""
         try:
             answer = await self._forwarder.run("cluster_network_list", _without_body(request))
         except NotManagerError:

@@ -45,7 +45,10 @@ class ClusterNetworks(Protocol):
     """The cluster's networks.  Methods raise NotManagerError on a node that cannot answer."""
 
     async def list(self, request: Request) -> Sequence[bytes]:
-        """All networks, unfiltered, as JSON in the request's API version with `Scope` swarm."""
+        """The networks as JSON in the request's API version with `Scope` swarm, without filters.
+
+        If the request's path names a network, those that it cannot mean may be left out.
+        """
         ...
 
     async def create(self, request: Request) -> Response:

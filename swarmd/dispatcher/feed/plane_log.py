@@ -232,7 +232,10 @@ class PlaneLog:
             confined = [task_id for task_id, entry in self._tasks.items() if entry.is_confined]
             for task_id in confined:
                 self._sync_task(view, task_id)
-        if is_new or network is None:
+            members = [key for key, parts in self._services.items() if network_id in parts]
+            for service_id in members:
+                self._sync_service(view, service_id)
+        elif is_new and network.is_ingress:  # no service is older than a network that it names
             for service_id in view.services():
                 self._sync_service(view, service_id)
 

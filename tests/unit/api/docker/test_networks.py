@@ -71,7 +71,7 @@ async def test_who_is_in_a_network_is_shown_to_who_inspects_it(api: Api) -> None
         shown[verbose] = {network["Name"]: network for network in documents}
     assert shown["0"]["back"]["Peers"] == [{"Name": "n1", "IP": "10.1.0.1"}]
     assert "Services" not in shown["0"]["back"]
-    assert "Peers" not in shown["1"]["ingress"]
+    assert list(shown["1"]) == ["back"]
     (task,) = api.cluster.tables.tasks()
     assert shown["1"]["back"]["Services"] == {
         "web": {

@@ -24,6 +24,17 @@ def test_a_service_is_removed_in_the_batch_in_which_its_node_returns() -> None:
     assert not plane.services
 
 
+def test_a_network_that_comes_and_goes_computes_no_service(monkeypatch) -> None:
+    cluster = with_web()
+    follower = Follower(cluster, N1)
+    follower.next()
+    with monkeypatch.context() as patch:
+        patch.delattr("swarmd.dispatcher.feed.plane_log.service_parts")
+        with_network(cluster, "other", "10.99.0.0/24")
+        cluster.commit(Delete(kind=Kind.NETWORK, id=cluster.tables.id_by_name("network", "other")))
+    assert follower.next() in (None, plane_of(cluster))
+
+
 #: Writes that the control loop has not yet answered: a kind, a service or node, and a variant.
 _WRITES = st.tuples(
     st.sampled_from(("deploy", "remove", "hang", "die", "return")),
