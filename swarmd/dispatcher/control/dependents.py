@@ -17,7 +17,7 @@ class Dependents:
 
     def __init__(self) -> None:
         self._by_name: dict[str, dict[ServiceID, None]] = {}
-        #: the names of the watched services, which the view no longer has after their removal
+        #: the names of the watched services, which the view may no longer have after their removal
         self._names: dict[ServiceID, str] = {}
 
     def subscribe(self, view: View, service_id: ServiceID) -> None:
@@ -36,11 +36,14 @@ class Dependents:
         subscribers: dict[ServiceID, None] = {}
         if self._by_name:
             for service_id in changed:
-                former_name = self._names.pop(service_id, "")
-                service = view.service(service_id)
-                name = service.name.lower() if service else former_name
-                subscribers |= self._by_name.pop(name, {})
+                subscribers |= self._by_name.pop(self._take_name(view, service_id), {})
         return subscribers
+
+    def _take_name(self, view: View, service_id: ServiceID) -> str:
+        """Return a service's name.  A removed one keeps its specs for as long as it has tasks."""
+        former_name = self._names.pop(service_id, "")
+        stored = next(iter(view.specs_of(service_id).values()), None)
+        return stored.spec.name.lower() if stored else former_name
 
     def take_all(self) -> dict[ServiceID, None]:
         """End all subscriptions, and return the subscribers."""
