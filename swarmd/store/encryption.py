@@ -82,7 +82,10 @@ def enforce_encryption(view: View) -> list[Change]:
     if cluster is None or cluster.enforced_encryption is wanted:
         return []
     if wanted > cluster.enforced_encryption:
-        have_switched = all(_has_switched(node, wanted) for node in list_paired(view, wanted))
+        # The tasks of a node whose daemon is away go on serving, and must not be cut off.
+        unattended = [node for node in view.nodes().values() if node.status.is_host_up]
+        nodes = (*list_paired(view, wanted), *unattended)
+        have_switched = all(_has_switched(node, wanted) for node in nodes)
         if not have_switched or list_plain_pairs(view):
             return []
     return [PutCluster(record=replace(cluster, enforced_encryption=wanted))]

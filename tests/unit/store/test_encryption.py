@@ -14,7 +14,7 @@ from swarmd.errors import ErrorCode, InvalidArgumentError, PreconditionError
 from swarmd.health.encryption import find_plain_traffic
 from swarmd.manager import join_tunnels
 from swarmd.model.networking.encryption import Encryption
-from swarmd.model.node import EncryptionSwitch, NodeState
+from swarmd.model.node import EncryptionSwitch, NodeState, NodeState
 from swarmd.model.receiver import Severity
 from swarmd.model.settings import ENCRYPT_DATA
 from swarmd.store.encryption import (
@@ -82,6 +82,14 @@ def test_an_outage_does_not_enforce_a_tunnel_that_is_known_to_fail():
     assert settle(swarm) is NONE
     (problem,) = find_plain_traffic(swarm.tables)
     assert "host-n3 again, or remove it" in str(problem.advice)
+
+
+def test_a_slow_restart_of_the_last_older_daemon_does_not_cut_off_its_tasks():
+    swarm = make_swarm(feature_level=11, encryption_switch=None)
+    swarm.change_node("n3", state=NodeState.DOWN, is_host_up=True)
+    assert settle(swarm) is NONE
+    swarm.change_node("n3", is_host_up=False)
+    assert settle(swarm) is PUBLIC
 
 
 def test_an_older_node_that_is_down_keeps_no_plain_traffic_open():
