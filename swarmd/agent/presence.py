@@ -29,8 +29,9 @@ class LocalContainer(msgspec.Struct, frozen=True, kw_only=True):
     state: TaskState
     #: whether the task is RUNNING and not being stopped, so that it may get traffic
     is_serving: bool
-    #: whether its readiness probe fails, which unlike a stop may be temporary
+    #: whether its readiness probe fails or it is paused, which unlike a stop may be temporary
     is_unready: bool = False
+    is_paused: bool = False
     #: the address that probes connect to
     address: str = ""
     #: the ports that the task still waits for; see `port_wait`
@@ -64,6 +65,7 @@ class Presence:
             state=local.state,
             is_serving=_is_serving(local),
             is_unready=local.memory.status.is_unready,
+            is_paused=container.status == "paused",
             address=_choose_probe_address(local, container),
             awaited_ports=list_awaited_ports(local),
         )

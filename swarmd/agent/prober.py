@@ -65,11 +65,14 @@ class Prober:
         self._unused_ports: dict[ServiceID, set[int]] = {}
 
     def follow(self, containers: Iterable[LocalContainer]) -> None:
-        """Probe those of the containers that run and are wanted, and no others."""
+        """Probe those of the containers that run and are wanted, and no others.
+
+        After a pause, a container's probes count afresh.
+        """
         to_probe = {
             (container.task.id, container.pid, container.address): container
             for container in containers
-            if container.pid and container.task.is_wanted
+            if container.pid and container.task.is_wanted and not container.is_paused
         }
         for key in [key for key in self._loops if key not in to_probe]:
             for loop in self._loops.pop(key):

@@ -142,23 +142,32 @@ def with_readiness(local: Local, verdict: str) -> Local:
 
 
 def with_liveness(local: Local, verdict: str) -> Local:
-    """Record a verdict of `Liveness` in the task.  A stop that has begun keeps its cause."""
+    """Record a verdict of `Liveness` in the task.  A stop that has begun keeps its cause.
+
+    The container is inspected first, because the event of a pause may have been lost.
+    """
     if local.memory.stopping or local.state.is_terminal:
         return local
     memory = msgspec.structs.replace(local.memory, not_live=verdict)
-    return msgspec.structs.replace(local, memory=memory)
+    return msgspec.structs.replace(local, memory=memory, sighting=None)
 
 
 def slow_start_ends_at(local: Local, container: Container) -> Timestamp:
-    """Return until when a container that has never been healthy may stay unhealthy, or 0."""
+    """Return until when a container that has never been healthy may stay unhealthy, or 0.
+
+    That includes the check's own start period, which the engine forgets at a pause.
+    """
     if container.health != "unhealthy" or local.state is not TaskState.STARTING:
         return 0
     deadline: int | None = value(local.spec.labels, START_DEADLINE)
-    return container.started_at + deadline if deadline else 0
+    allowed = max(deadline or 0, container.health_start_period)
+    return container.started_at + allowed if allowed else 0
 
 
 def describe_slow_start(local: Local) -> str:
-    """Return the error of an unhealthy task that is still within its start deadline."""
+    """Return the error of an unhealthy task that is still within its start deadline or period."""
+    if not value(local.spec.labels, START_DEADLINE):
+        return f"{NOT_HEALTHY}, and is within the start period of its health check"
     return f"{NOT_HEALTHY}, and has {local.spec.labels[START_DEADLINE]} to start ({START_DEADLINE})"
 
 

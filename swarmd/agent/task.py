@@ -56,6 +56,7 @@ from swarmd.model.storage.writers import needs_guard
 from swarmd.model.storage.written import is_anonymous, with_image_volumes
 from swarmd.model.task import (
     NOT_READY,
+    PAUSED,
     STOPPED,
     VACATED,
     ContainerStatus,
@@ -230,6 +231,8 @@ def _run(local: Local, now: Timestamp, rules: Rules) -> Step:
 
 def _supervise(local: Local, container: Container, now: Timestamp, rules: Rules) -> Step:
     """Return the next step for a started container: run hooks, stop it, or report its state."""
+    if container.status == "paused" and not local.memory.stopping:
+        return _step(_mark_paused(local))
     if _awaits_post_start(local) and is_alive(container):
         local = hooks.timed(local, "post_start", now)
     memory = local.memory
@@ -247,6 +250,21 @@ def _supervise(local: Local, container: Container, now: Timestamp, rules: Rules)
     if not is_alive(container):
         return _step(_mark_exited(local, container))
     return Step(memory=_mark_alive(local, container).memory, wake_at=start_deadline or None)
+
+
+def _mark_paused(local: Local) -> Local:
+    """Keep traffic from a task whose container is paused, and hold nothing against it meanwhile.
+
+    It can neither answer a probe nor run a hook.  A stop would also end the pause, in the middle of
+    the copy that the pause protects.
+    """
+    post_start = msgspec.structs.replace(local.memory.post_start, ends_at=0)
+    local = with_memory(local, not_live="", post_start=post_start)
+    status = local.memory.status
+    if local.state is TaskState.STARTING:
+        return with_status(local, msgspec.structs.replace(status, message="paused"))
+    paused = msgspec.structs.replace(status, message=NOT_READY, err=PAUSED, is_unready=True)
+    return with_status(local, paused)
 
 
 def _awaits_post_start(local: Local) -> bool:
@@ -267,7 +285,8 @@ def _mark_alive(local: Local, container: Container) -> Local:
         pid=container.pid,
         has_volumes=container.has_volumes,
     )
-    awaits_health = container.health == "starting"
+    # After a pause, a task that has been healthy serves again at once, without waiting for a check.
+    awaits_health = container.health in ("starting", "interrupted")
     unready_reason = local.unreadiness
     if container.health == "unhealthy":
         awaits_health = True

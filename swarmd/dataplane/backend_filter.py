@@ -43,7 +43,7 @@ class BackendFilter:
         self._encrypted: set[NetworkID] = set()
         #: The local tasks that may receive traffic, or None until the agent has listed them.
         self._serving_here: frozenset[TaskID] | None = None
-        #: The local tasks whose readiness probe fails.
+        #: The local tasks whose readiness probe fails, or that are paused.
         self._unready: frozenset[TaskID] = frozenset()
         #: The (node, task) pairs for which the node has announced that the task no longer serves.
         self._withdrawn: set[tuple[NodeID, TaskID]] = set()

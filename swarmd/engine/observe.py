@@ -29,6 +29,8 @@ _NANO = 1_000_000_000
 
 #: The limit on the reported output of a health check.
 _OUTPUT_CHARS = 300
+#: How many checks in a row must fail, unless the container or its image says otherwise.
+_DEFAULT_RETRIES = 3
 
 
 class _Probe(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
@@ -41,9 +43,28 @@ class _Exec(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     exit_code: int | None = None
 
 
+class _Healthcheck(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
+    retries: int = 0
+    start_period: int = 0
+
+
 class _Health(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     status: str = ""
+    failing_streak: int = 0
     log: tuple[_Probe, ...] | None = None
+
+    def verdict(self, check: _Healthcheck) -> str:
+        """Return `Container.health`.
+
+        The engine says "unhealthy" from a pause until a check passes, even if none has failed.  Only
+        the number of failures tells that apart (moby daemon/container/health.go).
+        """
+        if self.status == "none":  # the check is switched off
+            return ""
+        retries = check.retries if check.retries > 0 else _DEFAULT_RETRIES
+        if self.status == "unhealthy" and self.failing_streak < retries:
+            return "interrupted"
+        return self.status
 
     def failure(self) -> str:
         """Return the latest non-empty output of the failing checks.  An interrupted one prints none."""
@@ -72,6 +93,7 @@ class _Config(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     stop_signal: str = ""
     tty: bool = False
     labels: dict[str, str] | None = None
+    healthcheck: _Healthcheck | None = None
 
 
 class _ProgramConfig(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
@@ -267,6 +289,7 @@ def container(data: bytes) -> Container:
     inspected = decoded(data, _Inspected)
     state = inspected.state
     health = state.health or _Health()
+    check = inspected.config.healthcheck or _Healthcheck()
     networks = inspected.network_settings.networks or {}
     volumes = [mount for mount in inspected.mounts or () if mount.type == "volume"]
     return Container(
@@ -278,8 +301,8 @@ def container(data: bytes) -> Container:
         exit_code=state.exit_code,
         error=state.error,
         oom_killed=state.oom_killed,
-        # "none" is the engine's word for a check that is switched off.
-        health="" if health.status == "none" else health.status,
+        health=health.verdict(check),
+        health_start_period=check.start_period,
         health_output=health.failure(),
         has_volumes=bool(volumes),
         mounts=tuple(

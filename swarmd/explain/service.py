@@ -372,7 +372,7 @@ def _describe_wait(spec: ServiceSpec, where: str) -> str:
 
 
 def _describe_unready(view: View, wanted: Sequence[Task]) -> str:
-    """How many running tasks get no traffic, and what the probe of the first one says."""
+    """How many running tasks get no traffic, and why the first one gets none."""
     tasks = [task for task in wanted if task.status.is_unready]
     if not tasks:
         return ""

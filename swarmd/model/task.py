@@ -90,6 +90,8 @@ NOT_LIVE = "not live"
 UNREACHABLE = f"{NOT_READY}: its node is down, and the host does not answer"
 #: The error that a node gives a task which it cannot inspect.
 EXITED = f"{NOT_READY}: its container has stopped with the engine"
+#: The error of a running task whose container somebody has paused.
+PAUSED = f"{NOT_READY}: its container is paused, until `docker unpause` on its node"
 #: The prefix of the error of a starting task whose health check has failed, after its start period
 #: and retries.
 NOT_HEALTHY = "not healthy yet"
@@ -165,12 +167,13 @@ class TaskStatus(Record, frozen=True, kw_only=True, gc=False):
     @property
     def has_lost_port(self) -> bool:
         """Whether the task's port stays closed, although it opened under the last good spec."""
-        return self.is_unready and self.port_state is PortState.CLOSED
+        return self.is_unready and self.port_state is PortState.CLOSED and self.err != PAUSED
 
     @property
     def fails_probe(self) -> bool:
-        """Whether the task is unready because of its probe, and not its port, node or engine."""
-        return self.is_unready and not self.has_lost_port and self.err not in (UNREACHABLE, EXITED)
+        """Whether the task is unready because of its probe, and not for another cause."""
+        has_other_cause = self.has_lost_port or self.err in (UNREACHABLE, EXITED, PAUSED)
+        return self.is_unready and not has_other_cause
 
     @property
     def unreadiness(self) -> str:

@@ -50,8 +50,11 @@ class Container(msgspec.Struct, frozen=True, kw_only=True):
     exit_code: int = 0
     error: str = ""
     oom_killed: bool = False
-    #: "" (no check) | starting | healthy | unhealthy
+    #: "" (no check) | starting | healthy | unhealthy | interrupted.  The last means that a pause or
+    #: an exit has stopped the checks, and that they have neither passed nor used up their retries since
     health: str = ""
+    #: the nanoseconds after its start in which failed checks are not to count
+    health_start_period: int = 0
     #: the end of what the last failed check printed, unless a later one passed
     health_output: str = ""
     #: whether it mounts any volume, including the anonymous ones that its image declares

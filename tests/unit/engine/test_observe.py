@@ -63,10 +63,29 @@ def test_an_inspected_container_has_what_the_agent_reads() -> None:
 
 @pytest.mark.parametrize(
     ("health", "seen"),
-    [(None, ""), ({"Status": "none"}, ""), ({"Status": "unhealthy"}, "unhealthy")],
+    [(None, ""), ({"Status": "none"}, ""), ({"Status": "starting"}, "starting")],
 )
 def test_a_check_that_is_switched_off_is_no_check(health: object, seen: str) -> None:
     assert inspected(Health=health).health == seen
+
+
+@pytest.mark.parametrize(
+    ("check", "failures", "seen"),
+    [
+        (None, 0, "interrupted"),
+        ({"Test": ["CMD", "true"]}, 2, "interrupted"),
+        ({"Test": ["CMD", "true"]}, 3, "unhealthy"),
+        ({"Retries": 1}, 1, "unhealthy"),
+        ({"Retries": 5}, 4, "interrupted"),
+    ],
+)
+def test_a_container_is_unhealthy_only_once_its_checks_have_used_up_their_retries(
+    check: object, failures: int, seen: str
+) -> None:
+    """The engine says so from a pause until the next check that passes."""
+    state = {"Status": "running", "Health": {"Status": "unhealthy", "FailingStreak": failures}}
+    document = {"Id": "c1", "State": state, "Config": {"Healthcheck": check}}
+    assert observe.container(msgspec.json.encode(document)).health == seen
 
 
 def test_go_writes_null_for_what_is_empty() -> None:
