@@ -419,7 +419,7 @@ class Executor:
             operation = volume and volume.labels.get(OPERATION_LABEL)
             if operation and operation != action.spec.labels.get(OPERATION_LABEL):
                 raise PreconditionError(describe_incoming_mount(name))
-        warnings: list[str] = []
+        warnings = list(request.warnings)
         # Create the task's node-local networks, and keep them until the container exists.
         async with self._networks.local.standing(request.node_local):
             container_id = await self._create_and_connect(action.task, request, warnings.append)

@@ -27,6 +27,7 @@ Requests to the engine:
     container_body      the structs of that request
     container_names     its host name and /etc/hosts under `swarmd up`
     container_networks  its networks and name servers
+    container_interfaces  the names and driver options of its interfaces
     container_options   devices, privileges, shared networks and volumes
     task_networks       the records of a task's endpoints and resolver, which the caller fills in
     security            privileges as security options

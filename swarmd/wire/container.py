@@ -57,6 +57,7 @@ from swarmd.wire.container_body import (
     PortBinding,
     RestartPolicy,
 )
+from swarmd.wire.container_interfaces import list_ignored_options, with_interfaces
 from swarmd.wire.container_names import (
     add_own_names,
     choose_hostname,
@@ -131,6 +132,8 @@ class ContainerRequest(Record, frozen=True, kw_only=True):
     node_local: tuple[NodeLocal, ...] = ()
     #: the volumes that it mounts, with their templates expanded
     volume_names: tuple[str, ...] = ()
+    #: about settings that the engine will ignore without a word
+    warnings: tuple[str, ...] = ()
 
     def connects(self, container_id: str) -> tuple[tuple[str, bytes], ...]:
         """Return the network and body of each `networks/connect` that has to follow the create."""
@@ -172,6 +175,7 @@ def container_request(  # noqa: PLR0913 - all that a container depends on
     joined = tuple(
         endpoint for endpoint in networks.endpoints if endpoint.network not in _EXCLUSIVE_NETWORKS
     )
+    joined = with_interfaces(joined, spec, place.api_version)
     at_create = joined if takes_all_networks else joined[:1]
     after_create = joined[len(at_create) :]
     host_config = _build_host_config(task, spec, networks, expander, files_at)
@@ -228,6 +232,7 @@ def container_request(  # noqa: PLR0913 - all that a container depends on
             for mount in host_config.mounts
             if mount["Type"] == "volume"
         ),
+        warnings=list_ignored_options(spec, place.api_version),
     )
 
 

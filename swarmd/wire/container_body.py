@@ -88,6 +88,7 @@ class EndpointSettings(msgspec.Struct, frozen=True, omit_defaults=True, rename="
     links: tuple[str, ...] = ()
     gw_priority: int = 0
     aliases: tuple[str, ...] = ()
+    driver_opts: Labels | None = None
 
 
 class NetworkingConfig(msgspec.Struct, frozen=True, omit_defaults=True, rename="pascal"):

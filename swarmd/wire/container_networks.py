@@ -175,6 +175,7 @@ def endpoint_settings(
         links=unanswered(names if is_new_engine else endpoint.swarm_names),
         gw_priority=endpoint.gateway_priority if api_version >= GATEWAY_PRIORITY else 0,
         aliases=endpoint.aliases,
+        driver_opts=endpoint.driver_options or None,
     )
 
 

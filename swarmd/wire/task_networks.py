@@ -1,6 +1,6 @@
 """The network endpoints and DNS settings with which a node's engine creates a task's container."""
 
-from swarmd.model.base import Record
+from swarmd.model.base import NO_LABELS, Labels, Record
 
 
 class TaskEndpoint(Record, frozen=True, kw_only=True):
@@ -19,6 +19,8 @@ class TaskEndpoint(Record, frozen=True, kw_only=True):
     #: takes the place of `TaskNetworks.names` for an engine before API 1.44.  It is set only if the
     #: task joins a host's own bridge, where even such an engine may know those names as aliases
     swarm_names: tuple[str, ...] = ()
+    #: for the network's driver, such as the interface's name; see `container_interfaces`
+    driver_options: Labels = NO_LABELS
 
 
 class TaskNetworks(Record, frozen=True, kw_only=True):

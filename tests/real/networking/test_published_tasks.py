@@ -156,6 +156,43 @@ def test_answers_by_a_tasks_own_network_reach_every_kind_of_client(swarm):
         hosts[2](["sysctl", "net.ipv4.conf.all.arp_ignore=0"])
 
 
+def test_a_published_task_has_its_interfaces_as_asked_and_outlasts_a_pause(swarm):
+    for name, subnet in (("back", "10.88.1.0/24"), ("front", "10.88.2.0/24")):
+        swarm.docker(1, "network", "create", "-d", "overlay", "--subnet", subnet, name)
+    option = "driver-opt=com.docker.network.endpoint"
+    sysctl = "net.ipv4.conf.IFNAME.log_martians=1"
+    flags = (
+        *("--network=back", f"--network=name=front,{option}.ifname=out,{option}.sysctls={sysctl}"),
+        *("-p", "8080:80", "--health-interval=1h"),
+        *("--health-cmd=true", "--health-start-period=1m", "--health-start-interval=1s"),
+    )
+    web = create(swarm, "web", *flags, script=WEB)
+    run = partial(inside, swarm, web)
+    own = [run(f"ip -o -4 address show {name}").split()[3] for name in ("eth0", "out")]
+    assert [address[:8] for address in own] == ["10.88.1.", "10.88.2."]
+    assert run("ls /sys/class/net").split() == ["eth0", "eth1", "lo", "out"]
+    assert run("cat /proc/sys/net/ipv4/conf/out/log_martians") == "1"
+
+    def read_error():
+        (task,) = swarm.get(1, "/tasks")
+        assert task["Status"]["State"] == "running"
+        return task["Status"].get("Err", "")
+
+    def is_refused():
+        fetch = f"curl -s -m 2 http://{swarm.ip(1)}:8080/; echo $?"
+        return swarm.lab.run(swarm.host(OUTSIDE), ["sh", "-c", fetch]).strip() == "7"
+
+    answers = partial(swarm.answers, OUTSIDE, swarm.ip(1), 8080)
+    swarm.eventually("it answers", answers)
+    swarm.engine_docker(3, "pause", web)
+    swarm.eventually("the pause is known", lambda: "paused" in read_error())
+    swarm.eventually("no client waits for it", is_refused)
+    swarm.engine_docker(3, "unpause", web)
+    swarm.eventually("it answers again", answers)
+    assert swarm.engine_docker(3, "inspect", "-f", "{{.State.Health.Status}}", web) == "unhealthy\n"
+    assert read_error() == ""
+
+
 def test_a_udp_server_has_its_default_route_in_the_ingress_network(swarm):
     """An engine before version 28 takes the network whose id is the first, so there are several."""
     flags = ["-p", "8053:53/udp"]

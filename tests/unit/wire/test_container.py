@@ -260,11 +260,13 @@ def test_all_networks_are_given_at_create_with_the_addresses_that_the_cluster_ch
         "swarmd-back": {
             "IPAMConfig": {"IPv4Address": "10.0.1.5"},
             "MacAddress": "02:42:0a:00:01:05",
+            "DriverOpts": {"com.docker.network.endpoint.ifname": "eth0"},
         },
         "swarmd-front": {
             "IPAMConfig": {"IPv4Address": "10.0.2.5", "IPv6Address": "fd00::5"},
             "MacAddress": "02:42:0a:00:02:05",
             "GwPriority": 7,
+            "DriverOpts": {"com.docker.network.endpoint.ifname": "eth1"},
         },
     }
 
