@@ -14,16 +14,19 @@ import msgspec
 from swarmd.api.cluster import Decide
 from swarmd.api.writes.swarm_secrets import why_needed
 from swarmd.dispatcher.control.revisions import ahead_since
+from swarmd.dispatcher.control.versions import list_versions_in_update
 from swarmd.errors import (
     InvalidArgumentError,
     NameInUseError,
     SequenceError,
     UnsupportedError,
 )
-from swarmd.model.ids import RequestID, id_from
+from swarmd.lib.advice import NextStep
+from swarmd.model.ids import RequestID, Version, id_from
 from swarmd.model.limits import payload_problem
 from swarmd.model.names import NAMESPACE_LABEL, payload_name_problem
 from swarmd.model.payload import Payload, PayloadSpec, Secret, has_data, has_same_data
+from swarmd.model.service import Service
 from swarmd.ports import Crypto, Timestamp
 from swarmd.store.entry import Change, Delete, Kind, PutConfig, PutSecret
 from swarmd.store.find import check_new, find_payload
@@ -161,18 +164,26 @@ def _check_up_to_date(view: View, stored: Payload, version: int, new_revision: P
 def remove(kind: Kind, reference: str, *, force: bool = False) -> Decide:
     """Return the write that removes all revisions of a secret or config, unless a service uses it.
 
-    A generated secret needs `force`, because `docker stack rm` would delete its only copy.
+    It also stays while an unfinished update needs it.  A generated secret needs `force`, because
+    `docker stack rm` would delete its only copy.
     """
 
     def decide(view: View, _now: Timestamp) -> Sequence[Change]:
         payload = find_payload(view, kind, reference)
-        users = sorted(set(_list_user_names(view, payload)))
+        users = sorted(
+            {
+                service.name
+                for service, version in _list_users(view, payload)
+                if version == service.spec_version
+            }
+        )
         if users:
             services = "service" if len(users) == 1 else "services"
             raise InvalidArgumentError(
                 f"{kind} '{payload.spec.name}' is in use by the following {services}: "
                 f"{', '.join(users)}"
             )
+        _check_updates(view, kind, payload)
         if kind is Kind.SECRET and (why := why_needed(view, payload.spec.name)):
             raise InvalidArgumentError(why)
         if view.newest(payload).spec.generator and not force:
@@ -186,10 +197,24 @@ def remove(kind: Kind, reference: str, *, force: bool = False) -> Decide:
     return decide
 
 
-def _list_user_names(view: View, payload: Payload) -> Iterator[str]:
-    """Yield the names of the services whose current spec names any revision of the payload."""
+def _check_updates(view: View, kind: Kind, payload: Payload) -> None:
+    """Raise InvalidArgumentError if an unfinished update needs the payload."""
+    for service, version in _list_users(view, payload):
+        if version in list_versions_in_update(view, service):
+            raise InvalidArgumentError(
+                f"{kind} '{payload.spec.name}' is in use by the following service: {service.name}, "
+                "whose unfinished update needs it for its old tasks or for a rollback"
+            ).with_steps(
+                NextStep(
+                    "remove it once that update has completed, and see what it waits for",
+                    ("swarmd", "service", "explain", service.name),
+                )
+            )
+
+
+def _list_users(view: View, payload: Payload) -> Iterator[tuple[Service, Version]]:
+    """Yield the versions of existing services that name any revision of the payload."""
     for identity in view.revisions(payload):
         for service_id, version in view.users(identity):
-            service = view.service(service_id)
-            if service is not None and service.spec_version == version:
-                yield service.name
+            if service := view.service(service_id):
+                yield service, version

@@ -62,6 +62,20 @@ def way_back(view: View, service: Service) -> StoredSpec | None:
     return find_data_owner(view, service, good, skips_current=True)
 
 
+def list_versions_in_update(view: View, service: Service) -> set[Version]:
+    """Return the versions that an unfinished update or rollback still runs, or may return to."""
+    tasks = view.tasks_of(service.id).values()
+    running = {task.spec_version for task in tasks if task.is_active}
+    if status := service.update_status:
+        is_unfinished = status.state.is_under_way or status.state.is_paused
+    else:  # a write clears the status, and the leader begins the update only in its next round
+        is_unfinished = view.current(service).is_untried and bool(running - {service.spec_version})
+    if not is_unfinished:
+        return set()
+    targets = (previous(view, service), last_good(view, service), way_back(view, service))
+    return running | {stored.version for stored in targets if stored}
+
+
 def list_failed_releases(view: View, service: Service) -> list[StoredSpec]:
     """Return the versions whose answers have failed since the last good one ran, the latest first."""
     failed = [stored for stored in view.specs_of(service.id).values() if stored.answers_failed_at]
