@@ -16,6 +16,7 @@ node_faults  what nodes report: proxies, networks, crashing loops, OOM kills, ta
 paths        blocked paths of the overlay networks
 encryption   traffic between nodes that is not encrypted, and should be
 services     missing replicas and crash loops
+crowding     nodes with more replicas than a service's limit
 slow_starts  tasks that take too long to get ready
 answers      routes whose clients get errors, and ejected tasks
 guards       routes whose access restriction clients can bypass

@@ -18,6 +18,7 @@ from swarmd.health._image_copies import find_single_images
 from swarmd.health.answers import find_failed_answers
 from swarmd.health.branches import find_branch_problems
 from swarmd.health.clocks import find_wrong_clocks
+from swarmd.health.crowding import find_crowded_node
 from swarmd.health.data_moves import find_unmoved_data
 from swarmd.health.earlier_data import find_earlier_backups, find_renamed_projects
 from swarmd.health.encryption import find_plain_traffic
@@ -169,6 +170,7 @@ def examine(view: View, facts: Facts, crypto: Crypto, now: Timestamp) -> Iterato
             *deployments.of_update(service, judge),
             *_find_image_problems(view, service),
             *find_single_images(view, service, now),
+            *find_crowded_node(view, service),
             *find_guard_gaps(view, service),
             *find_socket_problems(view, service, reported),
             *find_foreign_writers(view, service, facts),

@@ -1,8 +1,11 @@
 """Decides whether two specs ask for the same container.
 
-A file, a command line and an API client write the same lists in different orders.  Where the order
-has no effect, the lists are sorted before specs are compared.  So deploying an unchanged stack file
-after `service update` replaces no task.
+A file, a command line and an API client write the same thing in different ways: they order lists
+differently, and they spell out defaults or leave them out.  Neither counts as a difference.  So
+deploying an unchanged stack file after `service update` replaces no task.
+
+Nor does a setting count that the leader applies to running tasks from the service's current spec:
+the restart policy, the endpoint mode and most changes of the ports in the routing mesh.
 """
 
 from collections.abc import Callable, Iterable
@@ -10,55 +13,174 @@ from typing import TypeVar
 
 import msgspec
 
+from swarmd.defaults import STOP_GRACE
 from swarmd.lib.memo import Memo
+from swarmd.model.networking.port_addresses import host_bindings
 from swarmd.model.payload import payload_ids, with_ids
 from swarmd.model.routing.routes import is_in_mesh
 from swarmd.model.spec import (
+    AppArmor,
     ContainerSpec,
+    CredentialSpec,
+    DNSConfig,
     EndpointSpec,
     FileTarget,
+    Healthcheck,
+    Limits,
+    Mount,
     Placement,
+    Privileges,
+    Reservations,
+    ResourceRequirements,
+    Seccomp,
+    SELinuxContext,
     ServiceSpec,
     TaskSpec,
+    TmpfsOptions,
+    VolumeOptions,
 )
 
 T = TypeVar("T")
 
 
 def is_equivalent(old: ServiceSpec, new: ServiceSpec) -> bool:
-    """Whether both specs make the same tasks: they may differ in replicas, labels and policies."""
-    if is_in_mesh(old) != is_in_mesh(new) or old.docker_socket != new.docker_socket:
+    """Whether every task of `old` can serve for `new`: its container and placement are the same."""
+    if not is_same_container(old, new):
         return False
-    if (old.task_template, old.endpoint_spec) == (new.task_template, new.endpoint_spec):
-        return True
-    old = in_one_order(old)
-    new = in_one_order(new)
-    return (old.task_template, old.endpoint_spec) == (new.task_template, new.endpoint_spec)
+    is_equal = old.task_template.placement == new.task_template.placement
+    return is_equal or _fill_in(old).placement == _fill_in(new).placement
 
 
 def is_same_container(old: ServiceSpec, new: ServiceSpec) -> bool:
-    """Whether both specs are equivalent, apart from where their tasks may run."""
-    return is_equivalent(old, new) or is_equivalent(_run_anywhere(old), _run_anywhere(new))
-
-
-def _run_anywhere(spec: ServiceSpec) -> ServiceSpec:
-    template = msgspec.structs.replace(spec.task_template, placement=None)
-    return msgspec.structs.replace(spec, task_template=template)
-
-
-def is_same_work(old: ServiceSpec, new: ServiceSpec) -> bool:
-    """Whether the task templates are equal, ignoring revisions of secrets and configs."""
-    if old.docker_socket != new.docker_socket:
+    """Whether a task of `old` can serve for `new`, provided that it may stay on its node."""
+    if _is_run_differently(old, new) or not _has_same_ports(old, new):
         return False
     if old.task_template == new.task_template:
         return True
-    return _without_revisions(old).task_template == _without_revisions(new).task_template
+    return _run_anywhere(_fill_in(old)) == _run_anywhere(_fill_in(new))
+
+
+def _run_anywhere(template: TaskSpec) -> TaskSpec:
+    return msgspec.structs.replace(template, placement=None)
+
+
+def is_same_work(old: ServiceSpec, new: ServiceSpec) -> bool:
+    """Whether the specs are equivalent, apart from ports and revisions of secrets and configs."""
+    if _is_run_differently(old, new):
+        return False
+    if old.task_template == new.task_template:
+        return True
+    return _fill_in(_without_revisions(old)) == _fill_in(_without_revisions(new))
+
+
+def _is_run_differently(old: ServiceSpec, new: ServiceSpec) -> bool:
+    """Whether the containers differ in what `_fill_in` does not show.
+
+    A restart policy can turn a server into work that ends, whose node runs it without the image's
+    health check.
+    """
+    has_other_policy = old.restarts_after_success != new.restarts_after_success
+    has_other_kind = has_other_policy and old.runs_to_completion != new.runs_to_completion
+    return has_other_kind or old.docker_socket != new.docker_socket
+
+
+def _has_same_ports(old: ServiceSpec, new: ServiceSpec) -> bool:
+    """Whether a container that was made for the ports of `old` serves those of `new`."""
+    if is_in_mesh(old) != is_in_mesh(new) or host_bindings(old) != host_bindings(new):
+        return False
+    if old.ports == new.ports:
+        return True
+    return (
+        _list_host_ports(old) == _list_host_ports(new)
+        and _list_datagram_protocols(old) == _list_datagram_protocols(new)
+        and not _has_moved_port(old, new)
+    )
+
+
+def _list_host_ports(spec: ServiceSpec) -> list[tuple[str, int, int]]:
+    """Return the ports that the engine binds."""
+    return sorted(
+        (port.protocol or "tcp", port.published_port, port.target_port)
+        for port in spec.ports
+        if not port.is_ingress
+    )
+
+
+def _list_datagram_protocols(spec: ServiceSpec) -> set[str]:
+    """Return the mesh's protocols that decide where the container's default route leads."""
+    return {port.protocol for port in spec.ports if port.is_ingress} - {"", "tcp"}
+
+
+def _has_moved_port(old: ServiceSpec, new: ServiceSpec) -> bool:
+    """Whether a port of the mesh leads to a target that `old` did not have.
+
+    A node keeps such a port at the former target for the life of a task, so that the old tasks serve
+    during an update (`ingress.virtual_ips.rules`).
+    """
+    numbered = (port for port in old.ports if port.is_ingress and port.published_port)
+    published = {(port.protocol, port.published_port) for port in numbered}
+    targets = {(port.protocol, port.target_port) for port in old.ports}
+    return any(
+        (port.protocol, port.published_port) in published
+        and (port.protocol, port.target_port) not in targets
+        for port in new.ports
+    )
+
+
+@Memo
+def _fill_in(spec: ServiceSpec) -> TaskSpec:
+    """Return the template in one order, with its defaults, and without its restart policy."""
+    template = in_one_order(spec).task_template
+    resources = template.resources or ResourceRequirements()
+    return msgspec.structs.replace(
+        template,
+        container_spec=_fill_in_container(template.container_spec or ContainerSpec()),
+        resources=msgspec.structs.replace(
+            resources,
+            limits=resources.limits or Limits(),
+            reservations=resources.reservations or Reservations(),
+        ),
+        placement=template.placement or Placement(),
+        restart_policy=None,
+    )
+
+
+def _fill_in_container(container: ContainerSpec) -> ContainerSpec:
+    grace = container.stop_grace_period
+    return msgspec.structs.replace(
+        container,
+        stop_grace_period=STOP_GRACE if grace is None else grace,
+        dns_config=container.dns_config or DNSConfig(),
+        healthcheck=container.healthcheck or Healthcheck(),
+        privileges=_fill_in_privileges(container.privileges or Privileges()),
+        mounts=tuple(map(_fill_in_mount, container.mounts)),
+    )
+
+
+def _fill_in_privileges(privileges: Privileges) -> Privileges:
+    seccomp = privileges.seccomp or Seccomp()
+    apparmor = privileges.apparmor or AppArmor()
+    return msgspec.structs.replace(
+        privileges,
+        credential_spec=privileges.credential_spec or CredentialSpec(),
+        selinux_context=privileges.selinux_context or SELinuxContext(),
+        seccomp=msgspec.structs.replace(seccomp, mode=seccomp.mode or "default"),
+        apparmor=msgspec.structs.replace(apparmor, mode=apparmor.mode or "default"),
+    )
+
+
+def _fill_in_mount(mount: Mount) -> Mount:
+    return msgspec.structs.replace(
+        mount,
+        volume_options=mount.volume_options or VolumeOptions(),
+        tmpfs_options=mount.tmpfs_options or TmpfsOptions(),
+    )
 
 
 def _without_revisions(spec: ServiceSpec) -> ServiceSpec:
-    """Return the sorted spec without the ids of its secrets and configs.  Their names stay."""
+    """Return the spec without the ids of its secrets and configs.  Their names stay."""
     blank_ids = dict.fromkeys(payload_ids(spec), "")
-    return in_one_order(with_ids(spec, blank_ids))
+    return with_ids(spec, blank_ids)
 
 
 @Memo

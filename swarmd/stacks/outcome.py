@@ -12,9 +12,8 @@ import msgspec
 from swarmd.dispatcher.control.slots import Cleanliness
 from swarmd.model.deployment.stack import CONVERGED, SUPERSEDED, StackRevision
 from swarmd.model.ids import ServiceID
-from swarmd.model.sameness import in_one_order, is_same_work
+from swarmd.model.sameness import is_equivalent, is_same_work
 from swarmd.model.service import CheckState, Service, UpdateState
-from swarmd.model.spec import ServiceSpec
 from swarmd.model.task import TaskState
 from swarmd.stacks.content import (
     AUTOMATIC_ROLLBACK,
@@ -130,16 +129,10 @@ def find_bystanders(view: View, stack: str, number: int) -> Container[ServiceID]
         service.id
         for service in view.services_in(stack)
         if not (
-            (old := former_versions.get(service.id))
-            and _has_same_tasks(old.spec, view.spec(service))
+            (old := former_versions.get(service.id)) and is_equivalent(old.spec, view.spec(service))
         )
     }
     return AllExcept(changed_ids)
-
-
-def _has_same_tasks(old: ServiceSpec, new: ServiceSpec) -> bool:
-    is_same = in_one_order(old).task_template == in_one_order(new).task_template
-    return is_same and old.docker_socket == new.docker_socket
 
 
 def _describe_problem(view: View, service: Service) -> str:

@@ -37,6 +37,7 @@ from swarmd.model.storage.volumes import (
 )
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, Delete, Kind, PutVolume
+from swarmd.store.marks import with_remote_volume
 from swarmd.store.old_copies import expand_source, list_home_members
 from swarmd.store.view import View
 
@@ -162,6 +163,15 @@ def with_labels(spec: ServiceSpec, labels: Mapping[str, str]) -> ServiceSpec:
     A change of a service's labels replaces no task, so a task's own spec may have outdated labels.
     """
     return spec if spec.labels == labels else replace(spec, labels=labels)
+
+
+def is_remote(view: View, name: str, node: Node | None) -> bool:
+    """Whether the volume has a driver or options on this node or, without one, on any."""
+    nodes = {other.id for other in view.nodes_marked(with_remote_volume(name))}
+    records = view.volumes_named(name)
+    # A node before 0.7 tells only by its stamps.
+    nodes.update(record.node_id for record in records if record.condition is Condition.UNCHECKED)
+    return node.id in nodes if node else bool(nodes)
 
 
 def make_home_label(spec: ServiceSpec, slot: int) -> str:

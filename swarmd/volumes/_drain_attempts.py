@@ -7,7 +7,7 @@ A *slot* is one replica, and its *home* is the node with its data.  Such a move 
 from collections.abc import Iterator
 from itertools import islice
 
-from swarmd.dispatcher.control.data_moves import is_shut_out, moves_data
+from swarmd.dispatcher.control.data_moves import is_sent_away, moves_data
 from swarmd.errors import PreconditionError
 from swarmd.model.features import LEVEL_0_7
 from swarmd.model.ids import NodeID, id_from
@@ -39,7 +39,7 @@ def is_reachable(home: Node) -> bool:
 
 def must_leave(view: View, owner: Service, slot: int, home: Node) -> bool:
     """Return whether the slot, or a service that shares its home, may not stay there."""
-    return any(is_shut_out(view, member, home) for member in sharers(view, owner, slot))
+    return any(is_sent_away(view, member, slot, home) for member in sharers(view, owner, slot))
 
 
 def describe_moot_move(view: View, move: Operation) -> str:

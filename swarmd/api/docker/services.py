@@ -26,6 +26,12 @@ from swarmd.api.writes._deployments import list_deployment_risks, read_origin
 from swarmd.api.writes.following import check_followable, describe_retry, show_following
 from swarmd.api.writes.quota import with_default_limits
 from swarmd.api.writes.route_guards import check_guards_are_kept, check_sent_guards
+from swarmd.dispatcher.control.crowding import (
+    can_move_alone,
+    get_limit,
+    group_crowded,
+    has_local_data,
+)
 from swarmd.dispatcher.control.jobs import is_before_its_first_run
 from swarmd.dispatcher.control.kept_settings import (
     describe_kept_in_rollback,
@@ -51,6 +57,7 @@ from swarmd.model.names import NAMESPACE_LABEL, invented_name, short_image
 from swarmd.model.routing.kept_access import Openings, describe_kept_access, take_openings
 from swarmd.model.routing.route_guards import NO_GUARD, describe_openings, list_guard_warnings
 from swarmd.model.routing.routes import AUTH, HTTP_PORT, HTTPS_PORT, ROUTE, with_traefik
+from swarmd.model.sameness import is_equivalent
 from swarmd.model.scheduling.autoscale import policy_of, scaled
 from swarmd.model.scheduling.schedule import is_scheduled, schedule_of
 from swarmd.model.service import Service, StoredSpec
@@ -460,8 +467,10 @@ def _describe_change(
         warnings += describe_retry(service, new)
         warnings += describe_copies(view, stored, new)
     warnings += lock_out_warnings(view, stored, new)
-    if service and stored.task_template != new.task_template:
+    if service and not is_equivalent(stored, new):
         warnings += describe_stopping_first(view, service, new)
+    if service and get_limit(new) not in (0, get_limit(stored)):
+        warnings += _describe_crowding(view, service, get_limit(new))
     if new.endpoint_spec and new.endpoint_spec.ports:
         warnings += describe_displaced_routes(view, new)
     warnings += _list_socket_warnings(call, stored, new)
@@ -472,6 +481,25 @@ def _describe_change(
     if has_settings:
         warnings += describe_bypass(view, stored, new, call.request.query.get("source", ""))
     return warnings
+
+
+def _describe_crowding(view: View, service: Service, limit: int) -> list[str]:
+    """A warning if a new limit cannot take replicas off a node together with their data."""
+    tied = (
+        task
+        for task in view.tasks_of(service.id).values()
+        if task.is_active and has_local_data(view, service, task)
+        if not can_move_alone(view, service, task.slot)
+    )
+    if not group_crowded(tied, limit):
+        return []
+    return [
+        (
+            f"the limit of {limit} per node moves no running replica of {service.name} away from "
+            "its data, but a replica that is replaced may have to start without it. To spread "
+            "them, keep that data on shared storage, such as an NFS volume"
+        )
+    ]
 
 
 def _describe_untried_previous(view: View, service: Service | None) -> list[str]:

@@ -47,7 +47,7 @@ from swarmd.model.routing.routes import is_in_mesh, routes_of, with_traefik
 from swarmd.model.sameness import is_equivalent, is_same_work
 from swarmd.model.scheduling.autoscale import policy_of, read_policy
 from swarmd.model.service import Service, StoredSpec
-from swarmd.model.spec import NetworkAttachmentConfig, PortConfig, ServiceSpec
+from swarmd.model.spec import ContainerSpec, NetworkAttachmentConfig, PortConfig, ServiceSpec
 from swarmd.model.storage.homes import check_failover_removal
 from swarmd.model.storage.operation import describe_incoming_mount
 from swarmd.ports import Timestamp
@@ -153,8 +153,7 @@ def update(
         ):
             chosen = choose(view, resolved, service, version, now)
         else:  # the job's current run keeps the secrets and configs that it has
-            running = msgspec.structs.replace(resolved, task_template=old.task_template)
-            chosen = Chosen(spec=running, declined=service.declined)
+            chosen = Chosen(spec=_with_files_of(old, resolved), declined=service.declined)
         check_there(view, chosen.spec)
         stored = successor(view, service, chosen.spec)
         is_scaled = _is_only_scaled(old, chosen.spec)
@@ -195,6 +194,18 @@ def update(
         ]
 
     return decide
+
+
+def _with_files_of(old: ServiceSpec, new: ServiceSpec) -> ServiceSpec:
+    """Return the new spec with the secrets and configs of the old one."""
+    former = old.task_template.container_spec or ContainerSpec()
+    container = msgspec.structs.replace(
+        new.task_template.container_spec or ContainerSpec(),
+        secrets=former.secrets,
+        configs=former.configs,
+    )
+    template = msgspec.structs.replace(new.task_template, container_spec=container)
+    return msgspec.structs.replace(new, task_template=template)
 
 
 def _has_new_files(view: View, old: ServiceSpec, new: ServiceSpec) -> bool:

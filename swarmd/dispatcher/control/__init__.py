@@ -25,6 +25,7 @@ jobs             runs tasks to completion; schedules and time limits
 enforce          stops tasks whose node no longer fits, orphans those whose node is gone
 drain            moves tasks off a draining node
 data_moves       when a sticky slot must leave its node; its tasks run on while its data is copied
+crowding         which replicas leave a node that is above a new limit
 rebalance        moves tasks to nodes that have less than their share
 preempt          stops tasks of lower priority to make room
 homes            pins each slot (replica) of a sticky service to the node with its data

@@ -22,13 +22,12 @@ from typing import NamedTuple
 from swarmd.dispatcher.scheduler.holders import (
     Holder,
     find_owner,
-    is_remote,
     list_holders,
     list_sources,
     must_stay_apart,
     spreads,
 )
-from swarmd.dispatcher.scheduler.local_volumes import count_replicas, is_per_slot
+from swarmd.dispatcher.scheduler.local_volumes import count_replicas
 from swarmd.model.cluster import to_logical_time
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.node import Node
@@ -38,14 +37,14 @@ from swarmd.model.spec import ServiceSpec
 from swarmd.model.storage.binding import Binding, Scope
 from swarmd.model.storage.host_folders import list_folder_mounts
 from swarmd.model.storage.slot_volumes import SlotVolumes
-from swarmd.model.storage.volumes import KEPT_HOME, PROTECTED, SHARED_HOME
+from swarmd.model.storage.volumes import KEPT_HOME, PROTECTED, SHARED_HOME, is_per_slot
 from swarmd.model.storage.writers import normalise_source
 from swarmd.model.storage.written import with_image_volumes
 from swarmd.model.task import Task
 from swarmd.ports import Timestamp
 from swarmd.store.homes import homes_of, is_owner
 from swarmd.store.view import View
-from swarmd.store.volume_records import list_kept_mounts
+from swarmd.store.volume_records import is_remote, list_kept_mounts
 
 
 class Choice(NamedTuple):

@@ -15,7 +15,7 @@ from swarmd.dispatcher.control.binding_choice import Choice, choose_binding, has
 from swarmd.dispatcher.control.homes import move_home, replace_task
 from swarmd.dispatcher.scheduler.constraints import matches
 from swarmd.dispatcher.scheduler.holders import list_sources
-from swarmd.dispatcher.scheduler.local_volumes import count_replicas, is_per_slot
+from swarmd.dispatcher.scheduler.local_volumes import count_replicas
 from swarmd.dispatcher.scheduler.stateful import homes
 from swarmd.model.deployment.project import is_compose
 from swarmd.model.features import LEVEL_0_7
@@ -27,7 +27,7 @@ from swarmd.model.settings import home_label, is_sticky
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.storage import volume_record
 from swarmd.model.storage.binding import Binding, Scope
-from swarmd.model.storage.volumes import SHARED_HOME, UNNAMED
+from swarmd.model.storage.volumes import SHARED_HOME, UNNAMED, is_per_slot
 from swarmd.model.storage.writers import normalise_source
 from swarmd.model.storage.written import (
     find_mount,

@@ -5,8 +5,12 @@ that is drained, or that the constraints exclude.  The leader then moves its vol
 (`volumes.drains`), and that move stops the tasks once nearly everything is copied.  So no pass
 stops them earlier, unless the leader has *given up*: the move has failed on all nodes, has found no
 node, or was cancelled.
+
+A slot also leaves a home that has more replicas than a new limit allows (`crowding`).  If the leader
+gives that move up, the slot's task runs on.
 """
 
+from swarmd.dispatcher.control.crowding import is_crowded_out
 from swarmd.dispatcher.scheduler.constraints import matches
 from swarmd.model.containers.container_options import options_of
 from swarmd.model.features import LEVEL_0_7
@@ -54,6 +58,11 @@ def is_shut_out(view: View, service: Service, home: Node) -> bool:
     )
 
 
+def is_sent_away(view: View, service: Service, slot: int, home: Node) -> bool:
+    """Return whether the service's slot is to leave its home, for any reason."""
+    return is_shut_out(view, service, home) or is_crowded_out(view, service, slot, home)
+
+
 def find_drain_move(view: View, service: str, slot: int, home: Node) -> Operation | None:
     """Return the open or failed move by which the leader takes the slot off this home."""
     move = view.operations().get(operation_id(service, slot, Action.MOVE))
@@ -82,7 +91,7 @@ def is_about_to_move(view: View, service: Service, slot: int, home: Node) -> boo
     label = home_label(owner, number)
     # A slot that has just become sticky gets its home later in this round.
     is_home = label in home.homes or not homes_of(view, label)
-    if not (is_home and is_shut_out(view, service, home)):
+    if not (is_home and is_sent_away(view, service, slot, home)):
         return False
     has_owner = not spec.labels.get(SHARED_HOME) or is_owner(view, owner)
     return has_owner and not has_given_up(view, owner, number, home)

@@ -3,7 +3,7 @@
 The restart policy (condition, delay, attempts, window) applies to tasks that *end*.  A task that is
 lost with its node, or stopped by its engine or host, is replaced at once and does not count as an
 attempt.  The module `spared` describes when a task on a node that is down stays until it can be
-replaced.
+replaced.  A new policy applies to the tasks that run, and counts their attempts anew.
 
 A new task that has to wait for the delay, or for the old task's end, is at first only prepared.
 `release` lets it run afterwards.  Each task stores the earlier attempts of its *slot* (its
@@ -52,6 +52,7 @@ from swarmd.model.ids import NO_NODE, NodeID, ServiceID, TaskID, Version
 from swarmd.model.networking.open_requests import request_limit
 from swarmd.model.node import NodeState
 from swarmd.model.reason import Cause, Reason
+from swarmd.model.sameness import is_equivalent
 from swarmd.model.scheduling.schedule import is_scheduled
 from swarmd.model.service import Service
 from swarmd.model.settings import RESTART_MAX_DELAY, is_one_off, value
@@ -125,7 +126,7 @@ def _restart_reason(view: View, service: Service, task: Task, now: Timestamp) ->
     if not task.is_terminal or task.state is TaskState.ORPHANED:
         return node_reason(view, task.node_id, Cause.NODE_DOWN)
     spec = _get_spec(view, service, _replacement_version(view, service, task))
-    if _permits_restart(spec, task, now):
+    if _permits_restart(spec, _count_anew(view, task, spec), now):
         return Reason(Cause.TASK_ENDED, task.id)
     return Reason(Cause.RESTART_FORBIDDEN)
 
@@ -236,7 +237,20 @@ def is_last(view: View, service: Service, task: Task, now: Timestamp) -> bool:
     """Return whether an ended or lost task is its slot's last: the policy forbids a restart."""
     if _is_retried(view, service, task):
         return False
-    return not _permits_restart(view.spec_of(task), task, task.observed_at or now)
+    is_clean = Cleanliness(view, service).is_clean(task)
+    spec = _get_spec(view, service, service.task_version if is_clean else task.spec_version)
+    return not _permits_restart(spec, _count_anew(view, task, spec), task.observed_at or now)
+
+
+def _count_anew(view: View, task: Task, spec: ServiceSpec) -> Task:
+    """Return the task without its slot's attempts, if `spec` has brought another restart policy."""
+    return (
+        msgspec.structs.replace(task, restarts=()) if _has_other_policy(view, task, spec) else task
+    )
+
+
+def _has_other_policy(view: View, task: Task, spec: ServiceSpec) -> bool:
+    return restart_policy(view.spec_of(task)) != restart_policy(spec)
 
 
 def _is_retried(view: View, service: Service, task: Task) -> bool:
@@ -259,6 +273,7 @@ def replacement(
     version = _replacement_version(view, service, old)
     spec = _get_spec(view, service, version)
     policy = restart_policy(spec)
+    old = _count_anew(view, old, spec)
     if not _permits_restart(spec, old, now):
         return []
     if service.job and old.job_iteration != service.job.iteration:
@@ -280,8 +295,11 @@ def replacement(
         not_before=now + delay,
         replaces=predecessor,
     )
-    # A version's first task is not a restart: an update watches it as one of its own.
-    is_restart = old.spec_version == version
+    # A version's first task is not a restart: an update watches it as one of its own.  But a new
+    # policy comes without an update, and counts from the first end.
+    is_restart = old.spec_version == version or (
+        _has_other_policy(view, old, spec) and is_equivalent(view.spec_of(old), spec)
+    )
     return [PutTask(record=_with_attempts(view, policy, old, task) if is_restart else task)]
 
 

@@ -7,20 +7,20 @@
 from msgspec.structs import replace
 
 from swarmd.dispatcher.control.step import CHANGE_TASKS, NOTHING, Portion, Step
-from swarmd.dispatcher.scheduler.holders import is_remote
-from swarmd.dispatcher.scheduler.local_volumes import count_replicas, follows_volumes, is_per_slot
+from swarmd.dispatcher.scheduler.local_volumes import count_replicas, follows_volumes
 from swarmd.dispatcher.scheduler.stateful import homes
 from swarmd.model.reason import Cause, Reason
 from swarmd.model.service import Service
 from swarmd.model.settings import home_label
 from swarmd.model.storage.slot_volumes import SlotVolumes
+from swarmd.model.storage.volumes import is_per_slot
 from swarmd.model.task import Task
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, Delete, Kind, PutSlotVolumes
 from swarmd.store.homes import is_bound
 from swarmd.store.old_copies import expand_source
 from swarmd.store.view import View
-from swarmd.store.volume_records import list_kept_mounts
+from swarmd.store.volume_records import is_remote, list_kept_mounts
 
 #: The records of this many slots outlive their services.
 MAX_REMOVED_SLOTS = 1000

@@ -13,18 +13,19 @@ plus the slots that need a decision.
 
 import itertools
 from collections.abc import Collection, Container, Iterable, Iterator, Mapping, Sequence
+from functools import cached_property
 from typing import TypeAlias
 
 import msgspec
 
+from swarmd.dispatcher.control.crowding import find_pending_limit, find_surplus, is_crowded_out
+from swarmd.dispatcher.control.data_moves import awaits_move
 from swarmd.dispatcher.scheduler.constraints import matches
 from swarmd.model.ids import NO_NODE, NodeID, TaskID, Version, task_id
-from swarmd.model.networking.port_addresses import host_bindings
-from swarmd.model.routing.routes import is_in_mesh
-from swarmd.model.sameness import in_one_order
+from swarmd.model.sameness import in_one_order, is_equivalent, is_same_container
 from swarmd.model.scheduling.constraints import topology_terms
 from swarmd.model.service import Service
-from swarmd.model.spec import Driver, Placement, ServiceSpec, TaskSpec
+from swarmd.model.spec import Driver, ServiceSpec
 from swarmd.model.task import Task, TaskState, goal
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, PatchTask
@@ -263,11 +264,12 @@ class Cleanliness:
         self._view = view
         self._service = service
         self._spec = view.spec(service)
+        self._limit = find_pending_limit(view, service)
         #: for each version, the result of `_compare_specs` against the current spec
         self._compared: dict[Version, tuple[bool, bool]] = {}
 
     def is_clean(self, task: Task) -> bool:
-        """Return whether the task was made from the current spec or an equivalent one.
+        """Return whether the task was made from the current spec, or can serve for it.
 
         A job's task is clean if it counts towards the current run.
         """
@@ -277,6 +279,11 @@ class Cleanliness:
             return is_counted and task.job_iteration == self._service.job.iteration
         if task.spec_version == self._service.spec_version:
             return True
+        return self._suits_spec(task) and not self._exceeds_limit(task)
+
+    def _suits_spec(self, task: Task) -> bool:
+        if task.status.has_lost_port and _has_other_ports(self._view.spec_of(task), self._spec):
+            return False  # its node waits only for the ports of the task's own spec
         if task.spec_version not in self._compared:
             self._compared[task.spec_version] = _compare_specs(self._view.spec_of(task), self._spec)
         is_equal, is_equal_but_for_placement = self._compared[task.spec_version]
@@ -286,8 +293,22 @@ class Cleanliness:
             return False
         # Only the placement has changed, so the task may stay if its node still qualifies.
         node = self._view.node(task.node_id)
-        placement = self._spec.task_template.placement or Placement()
-        return node is not None and matches(placement.constraints, node)
+        return node is not None and matches(self._spec.constraints, node)
+
+    def _exceeds_limit(self, task: Task) -> bool:
+        """Return whether the task leaves its node, for the limit of replicas on each node."""
+        if not (self._limit and task.is_active):
+            return False
+        node = self._view.node(task.node_id)
+        if node and is_crowded_out(self._view, self._service, task.slot, node):
+            return awaits_move(self._view, self._service, task)
+        return task.id in self._surplus
+
+    @cached_property
+    def _surplus(self) -> set[TaskID]:
+        tasks = self._view.tasks_of(self._service.id).values()
+        staying = filter(self._suits_spec, tasks)
+        return find_surplus(self._view, self._service, staying, self._limit)
 
 
 def current_tasks(view: View, service: Service) -> list[Task]:
@@ -308,20 +329,12 @@ def current_tasks(view: View, service: Service) -> list[Task]:
     ]
 
 
+def _has_other_ports(old: ServiceSpec, new: ServiceSpec) -> bool:
+    return in_one_order(old).ports != in_one_order(new).ports
+
+
 def _compare_specs(old: ServiceSpec, new: ServiceSpec) -> tuple[bool, bool]:
     """Return whether the specs make equal tasks, and whether they do apart from placement."""
-    if is_in_mesh(old) != is_in_mesh(new) or old.docker_socket != new.docker_socket:
-        return False, False
-    old = in_one_order(old)
-    new = in_one_order(new)
-    if old.endpoint_spec != new.endpoint_spec or host_bindings(old) != host_bindings(new):
-        return False, False
     if not set(topology_terms(new)) <= set(topology_terms(old)):
         return False, False  # the node alone cannot tell whether the task may stay
-    old_rest = _without_placement(old.task_template)
-    new_rest = _without_placement(new.task_template)
-    return old.task_template == new.task_template, old_rest == new_rest
-
-
-def _without_placement(template: TaskSpec) -> TaskSpec:
-    return msgspec.structs.replace(template, placement=None)
+    return is_equivalent(old, new), is_same_container(old, new)

@@ -16,6 +16,7 @@ from functools import cache, lru_cache, reduce
 import msgspec
 
 from swarmd.dispatcher.control.addresses import free_addresses
+from swarmd.dispatcher.control.crowding import has_own_home, list_homed_slots
 from swarmd.dispatcher.scheduler import refusals
 from swarmd.dispatcher.scheduler._engines import has_plugins, list_needed_plugins, matches_platform
 from swarmd.dispatcher.scheduler.constraints import matches, untolerated
@@ -128,7 +129,7 @@ def pipeline(view: View, task: Task, *, brings_data: bool = False) -> list[Filte
         _constraint_filter(view, spec),
         _platform_filter(spec),
         _host_port_filter(spec),
-        _max_replicas_filter(spec),
+        _max_replicas_filter(view, task, brings_data=brings_data),
         _taints_filter(labels),
         _nominee_filter(view, task),
         *(_address_filter(view, attachment.network_id) for attachment in task.attachments),
@@ -596,14 +597,29 @@ def _host_port_filter(spec: ServiceSpec) -> Filter | None:
     )
 
 
-def _max_replicas_filter(spec: ServiceSpec) -> Filter | None:
-    limit = (spec.task_template.placement or Placement()).max_replicas
-    if not limit:
+def _max_replicas_filter(view: View, task: Task, *, brings_data: bool) -> Filter | None:
+    """Keep to the limit of replicas on each node, but never keep a slot from its own home."""
+    limit = (view.spec_of(task).task_template.placement or Placement()).max_replicas
+    service = view.service(task.service_id)
+    if not limit or service is None:
         return None
+    is_homed = has_own_home(view, service, task.slot)
+
+    def count(candidate: Candidate) -> int:
+        homed = list_homed_slots(view, service, candidate.node) if is_homed else []
+        if task.slot in homed:
+            return sum(
+                (other.service_id, other.slot) == (service.id, task.slot) and other.is_active
+                for other in view.tasks_on(candidate.node.id).values()
+                if other.id != task.id
+            )
+        # A slot that has just moved here has no task on this node yet.
+        return max(candidate.own, len(homed)) if brings_data else candidate.own
+
     return Filter(
-        passes=lambda candidate: candidate.own < limit,
+        passes=lambda candidate: count(candidate) < limit,
         explain=lambda _: "max replicas per node limit exceed",
-        tell=lambda candidate: refusals.enough(limit, candidate.own),
+        tell=lambda candidate: refusals.enough(limit, count(candidate)),
     )
 
 

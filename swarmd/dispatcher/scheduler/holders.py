@@ -34,7 +34,12 @@ from swarmd.store.losses import parse_slots
 from swarmd.store.marks import with_remote_volume
 from swarmd.store.old_copies import list_home_members
 from swarmd.store.view import View
-from swarmd.store.volume_records import find_current_node, find_sticky_slot, list_kept_mounts
+from swarmd.store.volume_records import (
+    find_current_node,
+    find_sticky_slot,
+    is_remote,
+    list_kept_mounts,
+)
 
 _SPREADING_OPERATORS = ("UNIQUE", "MAX_PER", "GROUP_BY")
 
@@ -87,15 +92,6 @@ def spreads(spec: ServiceSpec, replicas: int) -> bool:
 def must_stay_apart(spec: ServiceSpec, replicas: int) -> bool:
     """Whether so many replicas of a service with data must not share it on one node."""
     return spreads(spec, replicas) or (replicas > 1 and keeps_own_files(spec))
-
-
-def is_remote(view: View, name: str, node: Node | None) -> bool:
-    """Whether the volume has a driver or options on this node or, without one, on any."""
-    nodes = {other.id for other in view.nodes_marked(with_remote_volume(name))}
-    records = view.volumes_named(name)
-    # A node before 0.7 tells only by its stamps.
-    nodes.update(record.node_id for record in records if record.condition is Condition.UNCHECKED)
-    return node.id in nodes if node else bool(nodes)
 
 
 def list_holders(view: View, sources: Iterable[str]) -> Iterator[Holder]:

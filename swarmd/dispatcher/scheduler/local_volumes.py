@@ -19,6 +19,7 @@ from swarmd.model.settings import (
 )
 from swarmd.model.spec import ModeKind, Placement, ServiceSpec
 from swarmd.model.storage.databases import find_database_volumes
+from swarmd.model.storage.volumes import is_per_slot
 from swarmd.model.task import Task
 from swarmd.store.entry import level_of
 from swarmd.store.homes import homes_of
@@ -34,11 +35,6 @@ def follows_volumes(spec: ServiceSpec) -> bool:
         and spec.labels.get(STICKY) != "no"
         and not is_one_off(spec.labels)
     )
-
-
-def is_per_slot(source: str) -> bool:
-    """Return whether a mount with this source gives each replica a volume of its own."""
-    return ".Task.Slot" in source
 
 
 def find_volume_node(view: View, service: Service, slot: int) -> Node | None:

@@ -56,6 +56,11 @@ def home_slot(labels: Mapping[str, str], service: str, slot: int) -> tuple[str, 
     return (labels[SHARED_HOME], 1) if labels.get(SHARED_HOME) else (service, slot)
 
 
+def is_per_slot(source: str) -> bool:
+    """Return whether a mount with this source gives each replica a volume of its own."""
+    return ".Task.Slot" in source
+
+
 def expand_slot(source: str, slot: int) -> str:
     """Return a mount's source with the slot's number filled in.  Other templates stay."""
     source = source.replace(REPLICA_SUFFIX, f"..{slot}" if slot != 1 else "")

@@ -208,6 +208,18 @@ def test_a_udp_server_has_its_default_route_in_the_ingress_network(swarm):
     )
 
 
+def test_a_running_task_gains_and_loses_ports_of_the_mesh(swarm):
+    second = "mkdir /second; echo second >/second/index.html; httpd -h /second -p 81"
+    container = create(swarm, "web", "-p", "8080:80", script=f"{second}; {WEB}")
+    swarm.eventually("it answers", partial(swarm.answers, OUTSIDE, swarm.ip(1), 8080))
+    swarm.docker(1, "service", "update", "-d", "--publish-add=8081:81", "--publish-rm=80", "web")
+    for number in swarm.numbers:
+        ask = partial(swarm.asked, OUTSIDE, swarm.ip(number))
+        swarm.eventually("the new port answers", lambda ask=ask: ask(8081) == "second")
+        assert not swarm.answers(OUTSIDE, swarm.ip(number), 8080)
+    assert [task.container_id for task in swarm.settled("web", 1)] == [container]
+
+
 def test_each_port_of_a_wide_range_leads_to_the_same_port_of_the_task(swarm):
     last = "mkdir /last; echo last >/last/index.html; httpd -h /last -p 9150"
     script = f"{last}; {WEB.replace(':80', ':9000')}"

@@ -158,3 +158,34 @@ async def test_the_leader_does_other_work_while_it_compares_many_large_specs(
             await asyncio.sleep(0)
     assert len(planning.result()["Differences"]) == 8
     assert 0 < max(in_turns) <= 4
+
+
+async def plan_template(api: Api, before: dict[str, object], after: dict[str, object]) -> Any:
+    """The plan of a change of the template, while both replicas run on one of two nodes."""
+    wanted: Any = service("web", 2)
+    wanted["TaskTemplate"] |= before
+    await api.create(wanted)
+    await api.cluster.settle()
+    await api.cluster.commit(PutNode(record=worker("n2")))
+    wanted["TaskTemplate"] |= after
+    index = api.cluster.tables.index
+    return await plan(api, asked("POST /services/web/update", wanted, version=index))
+
+
+@pytest.mark.parametrize(
+    ("change", "replaced"),
+    [({"RestartPolicy": {"MaxAttempts": 3}}, []), ({"Placement": {"MaxReplicas": 1}}, ["web.2"])],
+)
+async def test_only_the_tasks_that_the_leader_would_replace_are_told(
+    api: Api, change: dict[str, object], replaced: list[str]
+) -> None:
+    (web,) = (await plan_template(api, {}, change))["Differences"]
+    assert [task["Task"] for task in web.get("Tasks", ())] == replaced
+
+
+async def test_a_limit_that_would_part_replicas_from_their_data_warns(api: Api) -> None:
+    mount = {"Type": "volume", "Source": "data", "Target": "/data"}
+    container = {"ContainerSpec": {"Image": "busybox", "Mounts": [mount]}}
+    found = await plan_template(api, container, {"Placement": {"MaxReplicas": 1}})
+    assert "away from its data" in " ".join(found["Answers"][0]["Body"]["Warnings"])
+    assert not found["Differences"][0].get("Tasks")
