@@ -14,7 +14,7 @@ from swarmd.errors import ErrorCode, InvalidArgumentError, PreconditionError
 from swarmd.health.encryption import find_plain_traffic
 from swarmd.manager import join_tunnels
 from swarmd.model.networking.encryption import Encryption
-from swarmd.model.node import EncryptionSwitch, NodeState, NodeState
+from swarmd.model.node import EncryptionSwitch, NodeState
 from swarmd.model.receiver import Severity
 from swarmd.model.settings import ENCRYPT_DATA
 from swarmd.store.encryption import (
