@@ -52,7 +52,6 @@ class EngineCalls:
         """Open the HTTP session.  Unlike the constructor, this needs a running event loop."""
         self._session = aiohttp.ClientSession(
             connector=aiohttp.UnixConnector(path=self._path, limit=0, force_close=True),
-            read_bufsize=_CHUNK_BYTES,
         )
 
     async def close(self) -> None:
@@ -127,19 +126,28 @@ class EngineCalls:
         *,
         headers: Mapping[str, str] = NO_QUERY,
         silence_s: float | None = None,
+        buffer_bytes: int = _CHUNK_BYTES,
     ) -> AsyncIterator[aiohttp.ClientResponse]:
-        """Yield a streaming response.  Reading fails after `silence_s` without data."""
+        """Yield a streaming response.  Reading fails after `silence_s` without data.
+
+        The connection is not read while more than twice `buffer_bytes` wait for the caller.
+        """
         path = f"/v{await self.api_version()}{path}"
         with self._translating_errors():
             async with asyncio.timeout(silence_s or self._call_s):
                 answer = await self._request(
-                    method, path, query, headers=headers, silence_s=silence_s
+                    method,
+                    path,
+                    query,
+                    headers=headers,
+                    silence_s=silence_s,
+                    buffer_bytes=buffer_bytes,
                 )
             async with answer:
                 await self._raise_for_status(answer)
                 yield answer
 
-    async def _request(
+    async def _request(  # noqa: PLR0913 - the parts of a request
         self,
         method: str,
         path: str,
@@ -148,6 +156,7 @@ class EngineCalls:
         body: bytes | AsyncIterator[bytes] | None = None,
         headers: Mapping[str, str] = NO_QUERY,
         silence_s: float | None = None,
+        buffer_bytes: int = _CHUNK_BYTES,
     ) -> aiohttp.ClientResponse:
         """Send a request, and return the response before its body has been read."""
         assert self._session is not None, "used outside of its `async with`"
@@ -156,7 +165,13 @@ class EngineCalls:
             headers = {**headers, "Content-Type": "application/json"}
         timeout = aiohttp.ClientTimeout(total=None, sock_read=silence_s)
         return await self._session.request(
-            method, url, data=body, headers=headers, timeout=timeout, allow_redirects=False
+            method,
+            url,
+            data=body,
+            headers=headers,
+            timeout=timeout,
+            allow_redirects=False,
+            read_bufsize=buffer_bytes,
         )
 
     async def _raise_for_status(self, answer: aiohttp.ClientResponse) -> None:

@@ -43,6 +43,7 @@ from swarmd.engine.log_settings import measure_logs, sets_no_size
 from swarmd.engine.streams import Lines, LogSplitter
 from swarmd.engine.version import ApiVersion
 from swarmd.errors import EngineError
+from swarmd.lib.turns import TurnBudget
 from swarmd.linux.storage.free_space import commit_deletions
 from swarmd.linux.storage.pool import follow_link
 from swarmd.model.names import short_image
@@ -61,6 +62,10 @@ from swarmd.ports.engine import EngineImage, Exec, Program, Writer
 
 #: From this version on, the content type of a log tells whether it is framed.
 _LOG_CONTENT_TYPE_SINCE = ApiVersion(1, 42)
+#: A log is parsed in slices of this size, and opening one counts as a slice.
+_LOG_SLICE_BYTES = 8 * 1024
+#: The bytes of all logs together that are parsed in one turn of the event loop.
+_LOG_TURN_BYTES = 4 * _LOG_SLICE_BYTES
 #: A pull reports its progress many times a second, but is silent while it verifies a large layer.
 _PULL_SILENCE_S = 600.0
 #: A stop lasts as long as the container's grace period.
@@ -79,6 +84,7 @@ class DockerEngine:
     def __init__(self, socket_path: str, *, call_s: float = CALL_S) -> None:
         self._calls = EngineCalls(socket_path, call_s=call_s)
         self._socket_path = socket_path
+        self._log_budget = TurnBudget(_LOG_TURN_BYTES)
         self._incomplete_images = IncompleteImages(self._calls)
         self._volume_holder = VolumeHolder(self, self._calls)
 
@@ -274,11 +280,15 @@ class DockerEngine:
             query["since"] = since
         if details:
             query["details"] = "1"
-        async with self._calls.stream("GET", path + "/logs", query) as answer:
+        await self._log_budget.spend(_LOG_SLICE_BYTES)
+        async with self._calls.stream(
+            "GET", path + "/logs", query, buffer_bytes=_LOG_SLICE_BYTES
+        ) as answer:
             if version >= _LOG_CONTENT_TYPE_SINCE:
                 is_tty = answer.content_type == "application/vnd.docker.raw-stream"
             splitter = LogSplitter(is_tty=is_tty, has_details=details)
-            async for chunk in answer.content.iter_any():
+            async for chunk in answer.content.iter_chunked(_LOG_SLICE_BYTES):
+                await self._log_budget.spend(len(chunk))
                 for line in splitter.feed(chunk):
                     yield line
             for line in splitter.finish():

@@ -37,10 +37,11 @@ class Lines:
     def feed(self, data: bytes) -> list[bytes]:
         """Return the lines that `data` completes.  Raises EngineError if a line is too long."""
         self._rest += data
-        *lines, rest = self._rest.split(b"\n")
-        if len(rest) > MAX_LINE_BYTES:
+        lines: list[bytearray] = []
+        if b"\n" in data:  # A long line is not copied for each of its chunks.
+            *lines, self._rest = self._rest.split(b"\n")
+        if len(self._rest) > MAX_LINE_BYTES:
             raise EngineError(502, "a line of the engine's stream does not end")
-        self._rest = rest
         return [bytes(line) for line in lines if line.strip()]
 
     def finish(self) -> list[bytes]:

@@ -12,6 +12,7 @@ from swarmd.engine.client import DockerEngine, pull_query
 from swarmd.engine.version import ApiVersion, parse_version
 from swarmd.errors import EngineError
 from swarmd.ports import Engine, LogChunk
+from tests.turns import count_per_turn
 from tests.unit.engine.fake import FakeEngine, says
 from tests.unit.engine.helpers.streams import AT, STAMP, frame
 
@@ -259,6 +260,23 @@ async def test_a_log_is_read_as_the_container_writes_it(
         "tail": "5",
         "since": "17.5",
     }
+
+
+async def test_many_logs_are_parsed_in_many_turns(fake: FakeEngine, engine: DockerEngine) -> None:
+    body = frame(1, STAMP + b"a line of an access log\n") * 1000
+    fake.on("GET /containers/c/logs", lambda: says(body))
+    lines: list[LogChunk] = []
+
+    async def read() -> None:
+        async for line in engine.logs("c", follow=False, tail="", since="", streams=(True, True)):
+            lines.append(line)  # noqa: PERF401 - each line counts in its own turn
+
+    with count_per_turn(lines) as counts:
+        async with asyncio.TaskGroup() as group:
+            for _ in range(20):
+                group.create_task(read())
+    assert len(lines) == 20_000
+    assert max(counts) < 1500
 
 
 async def test_events_come_as_they_happen_and_end_with_an_error(
