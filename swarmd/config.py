@@ -58,8 +58,6 @@ class AgentConfig(msgspec.Struct, frozen=True, kw_only=True):
     describe_s: float = 20.0
     #: rate limit per second, and burst size, of logs sent to managers (swarmkit: 10 MB)
     log_rate_bytes: int = 10_000_000
-    #: the most log lines of one subscription that may wait to be sent
-    log_queue_lines: int = 1024
 
 
 class KeptLogsConfig(msgspec.Struct, frozen=True, kw_only=True):

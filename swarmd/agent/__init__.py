@@ -49,6 +49,7 @@ These modules act:
     session      keeps the session with the leader
     dispatcher   the interface of the leader's dispatcher
     logs         serves log subscriptions
+    log_start    decides where the read of a task's log begins
     state        reads and writes the state files
     homes        remembers which slots have their data here
     leases       stops the tasks whose lease the leader has not renewed in time

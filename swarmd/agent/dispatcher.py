@@ -14,6 +14,7 @@ from swarmd.model.assignment import (
     Assignments,
     Heartbeat,
     LogBatch,
+    LogReceipt,
     LogSubscription,
     PayloadData,
     PayloadRequest,
@@ -69,8 +70,8 @@ class DispatcherClient(Protocol):
         """Stream log subscriptions as they start, change and end."""
         ...
 
-    async def publish_logs(self, batch: LogBatch) -> bool:
-        """Send a batch of logs, waiting for a slow reader; return False if the reader is gone."""
+    async def publish_logs(self, batch: LogBatch) -> LogReceipt:
+        """Send a batch of logs.  One without a number waits until the reader has room."""
         ...
 
     async def close(self) -> None:

@@ -35,6 +35,7 @@ from swarmd.agent.homes import HomeMemory
 from swarmd.agent.inheritance import Inheritance
 from swarmd.agent.leases import LeaseKeeper
 from swarmd.agent.local import Local, container_spec
+from swarmd.agent.log_start import TaskContainer
 from swarmd.agent.logs import LogServer
 from swarmd.agent.node_local import LocalNetworks
 from swarmd.agent.observe import EngineWatch
@@ -456,7 +457,7 @@ class Agent:
         return await self._session.payload(task_id, kind, payload_id)
 
     def _make_session_loop(self, worker: Worker) -> SessionLoop:
-        async def find_container(task_id: TaskID, should_wait: bool) -> str | None:
+        async def find_container(task_id: TaskID, should_wait: bool) -> TaskContainer | None:
             while should_wait and not worker.has_begun(task_id):
                 await self._tasks_changed.wait()
             return worker.container_of(task_id)

@@ -23,6 +23,7 @@ import msgspec
 from swarmd.agent.actions import Action, Create, Inspect, Once, Outcome, Pull, Pulled, Remove, Start
 from swarmd.agent.assigned import AssignedSet, SpecKey, Taken, version_of
 from swarmd.agent.local import Image, Local, Memory, Sighting
+from swarmd.agent.log_start import TaskContainer
 from swarmd.agent.orders import Order, Work
 from swarmd.agent.outbox import Outbox
 from swarmd.agent.outcome import after, is_in_vain
@@ -515,12 +516,13 @@ class Worker:
         """Return one of `tasks`, or None."""
         return self._tasks.get(task_id)
 
-    def container_of(self, task_id: TaskID) -> str | None:
-        """Return the id of a task's container on this node, if it was created."""
+    def container_of(self, task_id: TaskID) -> TaskContainer | None:
+        """Return a task's container on this node, if it was created."""
         local = self._tasks.get(task_id)
-        if local is None:
+        if local is None or not local.memory.container_id:
             return None
-        return local.memory.container_id or None
+        started_at = local.container.started_at if local.container else 0
+        return TaskContainer(id=local.memory.container_id, started_at=started_at)
 
     def has_begun(self, task_id: TaskID) -> bool:
         """Return whether a task's container was started, or will never be.

@@ -22,6 +22,7 @@ from swarmd.model.assignment import LogBatch, LogOptions
 from swarmd.model.deployment.project import Source
 from swarmd.model.deployment.stack import AtomicState
 from swarmd.model.ids import NodeID, RequestID, Version
+from swarmd.model.log_position import LogProgress
 from swarmd.model.networking.dataplane import PlaneNetwork
 from swarmd.model.task import Task
 from swarmd.model.user import Rights
@@ -149,7 +150,9 @@ class Cluster(Protocol):
         """Stop all tasks and delete identity and state.  The caller checks that this is safe."""
         ...
 
-    def read_logs(self, select: SelectTasks, options: LogOptions) -> AsyncGenerator[LogBatch, None]:
+    def read_logs(
+        self, select: SelectTasks, options: LogOptions, progress: LogProgress
+    ) -> AsyncGenerator[LogBatch, None]:
         """Yield the agents' log batches until closed (`LogBroker.read`).  Leader only.
 
         Yields at least one batch a second, possibly empty, so that the reader can check for

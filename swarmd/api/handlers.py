@@ -7,6 +7,7 @@ from swarmd.api import routes
 from swarmd.api.cluster import Call, CallHandler, Cluster
 from swarmd.api.docker import logs, networks, nodes, services, swarm, tasks
 from swarmd.api.docker.events import EventLog
+from swarmd.api.docker.log_relay import relay_logs
 from swarmd.api.docker.networks import ForwardedNetworks
 from swarmd.api.docker.payloads import Payloads
 from swarmd.api.docker.swarm_settings import Settings
@@ -151,6 +152,7 @@ class ClusterHandlers:
         forwarded = self.forwarder.handlers()
         return {
             **{name: forwarded[name] for name in self._routed},
+            **{name: partial(relay_logs, forwarded[name]) for name in logs.HANDLERS},
             **self._membership.handlers(),
             **self._leadership.handlers(),
             **self._versions,

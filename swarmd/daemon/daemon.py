@@ -40,6 +40,7 @@ from swarmd.manager.export import export
 from swarmd.manager.hooks import ApiHooks
 from swarmd.model.assignment import LogBatch, LogOptions
 from swarmd.model.ids import NodeID, TaskID, Version, id_of
+from swarmd.model.log_position import LogProgress
 from swarmd.model.networking.dataplane import PlaneNetwork
 from swarmd.model.node import NodeState, Role
 from swarmd.node.node import Node
@@ -374,12 +375,12 @@ class Daemon:
         return self._ports.random.token(size_bytes)
 
     async def read_logs(
-        self, select: SelectTasks, options: LogOptions
+        self, select: SelectTasks, options: LogOptions, progress: LogProgress
     ) -> AsyncGenerator[LogBatch, None]:
         """See `Cluster`."""
         leader_loops = self._get_leader_loops()
         subscription_id = id_of(self.token(16))
-        batches = leader_loops.dispatcher.logs.read(subscription_id, select, options)
+        batches = leader_loops.dispatcher.logs.read(subscription_id, select, options, progress)
         try:
             async for batch in batches:
                 if self._manager().leading is not leader_loops:

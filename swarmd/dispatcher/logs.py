@@ -1,18 +1,26 @@
 """The log broker, which passes log lines from the agents to readers at the managers.
 
 A reader selects tasks.  Each agent that runs one of them gets a subscription, and publishes batches
-until the reader leaves.  If a reader is slow, the agents' calls wait.  All readers share one budget
-of bytes, and when that is exceeded, the reader that is furthest behind is dropped.
+until the reader leaves.  If a reader is slow, the agents wait.  All readers share one budget of
+bytes, and when that is exceeded, the reader that is furthest behind is dropped.
+
+The broker keeps each reader's position in each task's log.  An agent's next session gets a new
+subscription, which begins at those positions, and the broker drops the lines that come again.
 """
 
 import asyncio
 import itertools
 from collections import deque
-from collections.abc import AsyncGenerator, Callable, Iterable
+from collections.abc import AsyncGenerator, Callable, Iterable, Iterator
+
+from msgspec.structs import replace
 
 from swarmd.errors import NotPermittedError, StateError
-from swarmd.model.assignment import LogBatch, LogOptions, LogSubscription
+from swarmd.lib.turns import TurnBudget
+from swarmd.model.assignment import LogBatch, LogOptions, LogReceipt, LogSubscription
 from swarmd.model.ids import NodeID, TaskID
+from swarmd.model.log_position import LogCursor, LogProgress
+from swarmd.model.spec import SECOND
 from swarmd.model.task import Task
 from swarmd.store.view import View
 
@@ -25,6 +33,11 @@ MAX_READERS = 512
 _OVERHEAD_BYTES = 256
 #: A reader gets an empty batch after this long without one.
 SILENCE_S = 1.0
+#: The lines that are taken from agents and handed to readers in one turn of the event loop.
+TURN_LINES = 512
+#: The work for a batch itself, in lines.
+_BATCH_COST = 16
+_NO_PROGRESS = LogProgress()
 
 #: Selects from a view the tasks whose logs a reader wants.
 Select = Callable[[View], Iterable[Task]]
@@ -33,10 +46,16 @@ Select = Callable[[View], Iterable[Task]]
 class _Reader:
     """One client's log subscription, with the batches buffered for it."""
 
-    def __init__(self, reader_id: str, select: Select, options: LogOptions) -> None:
+    def __init__(
+        self, reader_id: str, select: Select, options: LogOptions, progress: LogProgress
+    ) -> None:
         self.id = reader_id
-        self.select = select
+        self._select = select
         self.options = options
+        #: the time of the client's request, on the event loop's clock
+        self.began_at = asyncio.get_running_loop().time() - progress.age / SECOND
+        #: how far the batches that were queued, or came from an earlier leader, reach
+        self.positions = dict(progress.positions)
         #: (arrival number at the broker, bytes, batch), oldest first
         self.batches: deque[tuple[int, int, LogBatch]] = deque()
         self.held_bytes = 0
@@ -46,8 +65,20 @@ class _Reader:
         #: the nodes whose last batch overfilled the buffer, and that must wait for room
         self.waiting: set[NodeID] = set()
         self._is_readable = asyncio.Event()
-        #: for each task, the node that was asked for its lines
-        self.asked: dict[TaskID, NodeID] = {}
+        #: each node's latest subscription; the batches of earlier ones are refused
+        self.subscriptions: dict[NodeID, _Subscription] = {}
+        #: the selected tasks by node, and the view from which they were selected
+        self._task_ids: dict[NodeID, list[TaskID]] = {}
+        self._selected_from: View | None = None
+
+    def list_tasks(self, view: View, node_id: NodeID) -> tuple[TaskID, ...]:
+        """Return the selected tasks of one node.  All nodes share one selection for each view."""
+        if view is not self._selected_from:
+            self._selected_from = view
+            self._task_ids = {}
+            for task in self._select(view):
+                self._task_ids.setdefault(task.node_id, []).append(task.id)
+        return tuple(self._task_ids.get(node_id, ()))
 
     async def next_batch(self) -> LogBatch:
         """Return the next batch, or an empty one after a second.  Raises StateError if dropped."""
@@ -99,57 +130,129 @@ class _Reader:
         self.has_room.set()
 
 
+class _Subscription:
+    """What one session of an agent was asked to send to one reader."""
+
+    def __init__(self, subscription_id: str, reader: _Reader) -> None:
+        self.id = subscription_id
+        self.reader = reader
+        #: the tasks in the latest message to the agent
+        self.task_ids: tuple[TaskID, ...] = ()
+        #: a cursor for each task that the agent was ever asked for; it reads each of them once
+        self.cursors: dict[TaskID, LogCursor] = {}
+        #: the number of the last batch that was taken
+        self.last_number = 0
+
+    def ask_for(self, task_ids: tuple[TaskID, ...]) -> LogSubscription:
+        """Return the message that asks the agent for these tasks."""
+        positions = self.reader.positions
+        added = [task_id for task_id in task_ids if task_id not in self.cursors]
+        self.cursors |= {task_id: LogCursor(positions.get(task_id)) for task_id in added}
+        self.task_ids = task_ids
+        return LogSubscription(
+            id=self.id,
+            task_ids=task_ids,
+            options=self.reader.options,
+            age=int((asyncio.get_running_loop().time() - self.reader.began_at) * SECOND),
+            resume_at={task_id: positions[task_id].at for task_id in added if task_id in positions},
+        )
+
+    def take(self, batch: LogBatch) -> LogBatch | None:
+        """Advance the reader's positions, and return what is new in the batch, if anything is."""
+        if batch.number:
+            if batch.number <= self.last_number:
+                return None
+            self.last_number = batch.number
+        messages = tuple(
+            message
+            for message in batch.messages
+            if self.cursors[message.task_id].advance(message.timestamp)
+        )
+        if not (messages or batch.ended or batch.errors):
+            return None
+        positions = {
+            task_id: position
+            for task_id in dict.fromkeys(message.task_id for message in messages)
+            if (position := self.cursors[task_id].position)
+        }
+        self.reader.positions |= positions
+        return replace(batch, messages=messages, positions=positions)
+
+
 class LogBroker:
     """Routes log batches from agents to the readers on this manager."""
 
     def __init__(self, on_change: Callable[[], None]) -> None:
         self._readers: dict[str, _Reader] = {}
         self._arrivals = itertools.count()
+        self._subscription_numbers = itertools.count()
+        self._budget = TurnBudget(TURN_LINES)
         #: called when a reader came or left, or tasks changed
         self._on_change = on_change
 
     async def read(
-        self, identity: str, select: Select, options: LogOptions
+        self,
+        identity: str,
+        select: Select,
+        options: LogOptions,
+        progress: LogProgress = _NO_PROGRESS,
     ) -> AsyncGenerator[LogBatch, None]:
-        """Yield batches as they arrive, until the caller closes the generator.
+        """Yield the batches after `progress` as they arrive, until the caller closes the generator.
 
         An idle second yields an empty batch, so that the reader can check for lost nodes.
         Raises StateError if there are too many readers, or this one was dropped.
         """
         if len(self._readers) >= MAX_READERS:
             raise StateError(f"the swarm already has {MAX_READERS} log readers: close one first")
-        reader = self._readers[identity] = _Reader(identity, select, options)
+        reader = self._readers[identity] = _Reader(identity, select, options, progress)
         self._on_change()
         try:
             while True:
-                yield await reader.next_batch()
+                batch = await reader.next_batch()
+                await self._budget.spend(_BATCH_COST + len(batch.messages))
+                yield batch
         finally:
             del self._readers[identity]
             reader.drop()
             self._on_change()
 
-    async def publish(self, batch: LogBatch, node_id: NodeID) -> bool:
-        """Hand a node's batch to its reader, and return whether the reader is still there.
+    async def publish(self, batch: LogBatch, node_id: NodeID) -> LogReceipt:
+        """Hand a node's batch to its reader.  One without a number also waits for room.
 
         Raises NotPermittedError if the batch is about tasks that the node was not asked for.
         """
-        reader = self._readers.get(batch.subscription_id)
-        if reader is None:
-            return False
+        await self._budget.spend(_BATCH_COST + len(batch.messages))
+        subscription = self._find_subscription(batch.subscription_id, node_id)
+        if subscription is None:
+            return LogReceipt.GONE
         task_ids = [*(message.task_id for message in batch.messages), *batch.ended, *batch.errors]
         for task_id in task_ids:
-            if reader.asked.get(task_id) != node_id:
+            if task_id not in subscription.cursors:
                 raise NotPermittedError(f"node {node_id} was not asked for logs of task {task_id}")
-        # A node that overfilled the buffer may call again before there is room, because it
-        # cancelled its last call or did not wait for the reply.  Its new batch must wait too.
+        reader = subscription.reader
+        # A node that overfilled the buffer calls again before there is room, normally with an
+        # empty batch.  Whatever it sends must wait.
         while node_id in reader.waiting:
             await reader.has_room.wait()
+        if self._find_subscription(batch.subscription_id, node_id) is None:
+            return LogReceipt.GONE
+        if (news := subscription.take(batch)) is not None:
+            reader.add(next(self._arrivals), news, node_id)
+            self._drop_slowest()
+            if not batch.number:
+                await reader.has_room.wait()
         if reader.is_dropped:
-            return False
-        reader.add(next(self._arrivals), batch, node_id)
-        self._drop_slowest()
-        await reader.has_room.wait()
-        return not reader.is_dropped
+            return LogReceipt.GONE
+        return LogReceipt.FULL if node_id in reader.waiting else LogReceipt.TAKEN
+
+    def _find_subscription(self, subscription_id: str, node_id: NodeID) -> _Subscription | None:
+        """Return the node's subscription, unless it was replaced or its reader is gone."""
+        reader_id, _, _ = subscription_id.rpartition(".")
+        reader = self._readers.get(reader_id)
+        if reader is None or reader.is_dropped:
+            return None
+        subscription = reader.subscriptions.get(node_id)
+        return subscription if subscription and subscription.id == subscription_id else None
 
     @property
     def held_bytes(self) -> int:
@@ -170,36 +273,39 @@ class LogBroker:
             slowest.drop()
             self._on_change()
 
-    def wanted(self, view: View, node_id: NodeID) -> dict[str, LogSubscription]:
-        """Return the subscriptions that concern a node's tasks."""
-        subscriptions = {}
+    def list_wanted(
+        self, view: View, node_id: NodeID
+    ) -> Iterator[tuple[_Reader, tuple[TaskID, ...]]]:
+        """Yield the readers that want logs from a node, each with its tasks there."""
         for reader in self._readers.values():
-            task_ids = tuple(task.id for task in reader.select(view) if task.node_id == node_id)
-            if task_ids and not reader.is_dropped:
-                reader.asked.update(dict.fromkeys(task_ids, node_id))
-                subscriptions[reader.id] = LogSubscription(
-                    id=reader.id, task_ids=task_ids, options=reader.options
-                )
-        return subscriptions
+            if not reader.is_dropped and (task_ids := reader.list_tasks(view, node_id)):
+                yield reader, task_ids
+
+    def subscribe(self, reader: _Reader, node_id: NodeID) -> _Subscription:
+        """Begin a node's subscription for a reader, in place of any earlier one."""
+        subscription = _Subscription(f"{reader.id}.{next(self._subscription_numbers)}", reader)
+        reader.subscriptions[node_id] = subscription
+        return subscription
 
 
 class SubscriptionFeed:
-    """Tracks which log subscriptions were sent to one agent."""
+    """Tracks which log subscriptions were sent to one session of an agent."""
 
-    def __init__(self) -> None:
-        self._sent: dict[str, LogSubscription] = {}
+    def __init__(self, broker: LogBroker, node_id: NodeID) -> None:
+        self._broker = broker
+        self._node_id = node_id
+        self._open: dict[_Reader, _Subscription] = {}
 
-    def next(self, wanted: dict[str, LogSubscription]) -> list[LogSubscription]:
+    def next(self, view: View) -> list[LogSubscription]:
         """Return the subscriptions to send: new and changed ones, then those that ended."""
-        updates = [
-            subscription
-            for subscription in wanted.values()
-            if self._sent.get(subscription.id) != subscription
-        ]
-        updates += [
-            LogSubscription(id=subscription_id, close=True)
-            for subscription_id in self._sent
-            if subscription_id not in wanted
-        ]
-        self._sent = dict(wanted)
-        return updates
+        updates = []
+        unwanted = self._open
+        self._open = {}
+        for reader, task_ids in self._broker.list_wanted(view, self._node_id):
+            subscription = unwanted.pop(reader, None) or self._broker.subscribe(
+                reader, self._node_id
+            )
+            self._open[reader] = subscription
+            if subscription.task_ids != task_ids:
+                updates.append(subscription.ask_for(task_ids))
+        return [*updates, *(LogSubscription(id=one.id, close=True) for one in unwanted.values())]

@@ -65,7 +65,6 @@ from swarmd.model.assignment import (
     Assignments,
     Heartbeat,
     LogBatch,
-    LogSubscription,
     ManagerAddress,
     PayloadRequest,
     SessionMessage,
@@ -495,18 +494,15 @@ class Dispatcher:
         node_id = NodeID(peer.node_id)
         session_id = _decode_session_id(payload)
         self._check_session(node_id, session_id)
-        feed = SubscriptionFeed()
+        feed = SubscriptionFeed(self.logs, node_id)
         async for _ in self._watch_changes(node_id, session_id):
-            subscriptions: list[LogSubscription] = feed.next(
-                self.logs.wanted(self._store.view(), node_id)
-            )
-            for subscription in subscriptions:
+            for subscription in feed.next(self._store.view()):
                 yield pack(subscription)
 
     async def publish_logs(self, peer: Peer, payload: bytes) -> bytes:
-        """Pass logs to their reader: LogBatch → b"1", or empty once the reader has left."""
-        batch = unpack(payload, LogBatch)
-        return b"1" if await self.logs.publish(batch, NodeID(peer.node_id)) else b""
+        """Pass logs to their reader: LogBatch → the value of a LogReceipt."""
+        receipt = await self.logs.publish(unpack(payload, LogBatch), NodeID(peer.node_id))
+        return receipt.value
 
     # ---- helpers
 

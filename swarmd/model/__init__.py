@@ -42,6 +42,7 @@ has that value (`base`), and a new field is used only from the feature level tha
     generators         the values of generated secrets
     faults             what a node reports of its own faults
     assignment         messages between dispatcher and agent
+    log_position       how far a task's log was read
 
     validation/        checks of a spec
     networking/        the data plane and its parts

@@ -10,12 +10,14 @@ beside the assignments, and the agent requests each secret and config separately
 """
 
 from collections.abc import Mapping
+from enum import Enum
 
 from swarmd.lib.redact import redacted
 from swarmd.model.base import Record
 from swarmd.model.cluster import Demoted
 from swarmd.model.faults import NodeHealth
 from swarmd.model.ids import ClusterID, NodeID, ServiceID, TaskID, Version
+from swarmd.model.log_position import LogPosition
 from swarmd.model.networking.floating import FloatingPlan
 from swarmd.model.node import Availability, NodeDescription, Role
 from swarmd.model.service import StoredSpec
@@ -203,6 +205,10 @@ class LogSubscription(Record, frozen=True, kw_only=True):
     task_ids: tuple[TaskID, ...] = ()
     options: LogOptions = LogOptions()
     close: bool = False
+    #: the nanoseconds since the client's request; a duration, because the nodes' clocks differ
+    age: int = 0
+    #: for each task of which the reader already has lines, the time from which to read again
+    resume_at: Mapping[TaskID, Timestamp] = {}
 
 
 class LogMessage(Record, frozen=True, kw_only=True):
@@ -225,3 +231,18 @@ class LogBatch(Record, frozen=True, kw_only=True):
     ended: tuple[TaskID, ...] = ()
     #: why the logs of a task could not be read
     errors: Mapping[TaskID, str] = {}
+    #: Counts the subscription's batches from 1, so that one may be sent again.  A batch without a
+    #: number is answered only when the reader has room: an empty one, or that of a node of 0.6.
+    number: int = 0
+    #: the positions that `messages` reach; set by the leader's broker, and not by the node
+    positions: Mapping[TaskID, LogPosition] = {}
+
+
+class LogReceipt(Enum):
+    """The leader's answer to a `LogBatch`."""
+
+    #: The reader has left, or the subscription was replaced.
+    GONE = b""
+    TAKEN = b"1"
+    #: The batch was taken, but the node must wait for room before it sends the next.
+    FULL = b"2"

@@ -43,8 +43,9 @@ Find = Callable[[str], Handler | None]
 #: Raises NotPermittedError if the peer may not call the method.
 Permit = Callable[[str, Peer], None]
 
-#: The limit on a node's open calls.  It normally has one session, and a few writes and log streams.
-MOST_CALLS = 1024
+#: The limit on a node's open calls.  It has one session and a few writes, and for each of the
+#: swarm's 512 log readers perhaps a forwarded request and a wait for room.
+MOST_CALLS = 2048
 #: A peer without a certificate only requests the root certificate or joins.
 MOST_CALLS_OF_STRANGER = 8
 #: Limit for the requests and responses of one connection's open calls: two maximum frames.

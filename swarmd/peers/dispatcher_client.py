@@ -4,13 +4,14 @@ import asyncio
 from collections.abc import AsyncGenerator
 from contextlib import aclosing
 
-from swarmd.errors import NoLeaderError, UnavailableError
+from swarmd.errors import NoLeaderError, UnavailableError, WireError
 from swarmd.lib.tasks import expire
 from swarmd.model.assignment import (
     STAYS_UP,
     Assignments,
     Heartbeat,
     LogBatch,
+    LogReceipt,
     LogSubscription,
     PayloadData,
     PayloadRequest,
@@ -105,10 +106,14 @@ class RpcDispatcher:
         """See `DispatcherClient`."""
         await self._call(methods.DESCRIBE, pack(description), SLOW_CALL_S)
 
-    async def publish_logs(self, batch: LogBatch) -> bool:
+    async def publish_logs(self, batch: LogBatch) -> LogReceipt:
         """See `DispatcherClient`."""
         # There is no timeout, because the reader may pause their pager.
-        return bool(await self._call(methods.PUBLISH_LOGS, pack(batch), None))
+        answer = await self._call(methods.PUBLISH_LOGS, pack(batch), None)
+        try:
+            return LogReceipt(answer)
+        except ValueError as error:
+            raise WireError("the leader's answer to a batch of logs is no receipt") from error
 
     async def close(self) -> None:
         """Do nothing: the connection belongs to the node, which uses it for other calls."""

@@ -6,7 +6,7 @@ Source: moby daemon/server/httputils/write_log_stream.go, pkg/stdcopy.
 """
 
 import struct
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from urllib.parse import quote_plus
 
 from swarmd.model.assignment import LogMessage
@@ -23,6 +23,9 @@ _SYSTEM_ERROR = 3
 #: The stream of warnings, which only a search has.
 _WARNING = 4
 _HEADER = struct.Struct(">BxxxI")
+_INCOMPLETE = (
+    "warning: incomplete log stream. some logs could not be retrieved for the following reasons: "
+)
 
 
 def frame(stream: int, data: bytes) -> bytes:
@@ -33,6 +36,11 @@ def frame(stream: int, data: bytes) -> bytes:
 def error_frame(message: str) -> bytes:
     """Return a frame that the client prints as the stream's error."""
     return frame(_SYSTEM_ERROR, f"Error grabbing logs: {message}\n".encode())
+
+
+def incomplete(reasons: Iterable[str]) -> bytes:
+    """Return the final frame of a stream that lacks some lines."""
+    return error_frame(_INCOMPLETE + ", ".join(reasons))
 
 
 def warning_frame(message: str) -> bytes:

@@ -32,7 +32,7 @@ IO = {
     "agent.folders": "downloads local",
     "api": "audit connections leader listen listing remote server socket_activation",
     "api.access": "discovery gate pacing task_socket",
-    "api.docker": "acme_dns swarm",
+    "api.docker": "acme_dns log_relay swarm",
     "api.extensions": (
         "_one_write _protection history images leadership logins node_logs operations plan rebalance "
         "receivers volumes stacks time_reset whatif"

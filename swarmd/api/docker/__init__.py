@@ -15,5 +15,6 @@ payloads           secrets and configs
 networks           the cluster's part of `/networks`
 network_members    the members that `network inspect` shows
 tasks logs events  list tasks, stream their logs, and report changes as events
+log_relay          keeps a client's stream of logs going when the leader changes
 task_events        the changes of tasks, while a caller of `/events` asks for them
 """

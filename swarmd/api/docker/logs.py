@@ -1,6 +1,7 @@
 """Streams the logs of a service, a task, a slot (one replica's successive tasks) or a stack.
 
 The nodes' agents send the lines to the leader's log broker, from which this module reads them.
+`log_relay` carries the stream to the client, and asks the next leader for the rest.
 
 Without `follow`, the logs of the tasks that had run when the request came are read to their end.
 Tasks whose nodes cannot be asked are named at the end of the stream.  With `follow`, later tasks
@@ -19,13 +20,20 @@ import msgspec
 from swarmd.api import respond
 from swarmd.api.access.ownership import sees_task, visible_id
 from swarmd.api.cluster import Call, CallHandler, SelectTasks
+from swarmd.api.docker.log_relay import Piece, read_resumption, respond_in_pieces
 from swarmd.api.message import Request, Response
 from swarmd.api.routes import Scope
-from swarmd.errors import InvalidArgumentError, NotFoundError, SwarmError, UnclassifiedError
+from swarmd.errors import (
+    InvalidArgumentError,
+    NotFoundError,
+    SwarmError,
+    UnavailableError,
+    UnclassifiedError,
+)
 from swarmd.lib import golang
 from swarmd.model.assignment import LogBatch, LogMessage, LogOptions
 from swarmd.model.ids import TaskID
-from swarmd.model.names import NAMESPACE_LABEL
+from swarmd.model.log_position import LogProgress
 from swarmd.model.node import NodeState
 from swarmd.model.service import Service
 from swarmd.model.spec import SECOND, ServiceSpec
@@ -39,9 +47,6 @@ from swarmd.wire import logs as wire
 _UNIX_TIME = re.compile(r"\d+(\.\d{1,9})?")
 #: How long after `until` a following stream still waits for lines that are in transit.
 _UNTIL_GRACE = 2 * SECOND
-_INCOMPLETE = (
-    "warning: incomplete log stream. some logs could not be retrieved for the following reasons: "
-)
 #: The reason that a client gets if it asks for the log of one task whose node is gone.
 NODE_IS_GONE = "the node with this task's log is no longer in the swarm"
 
@@ -103,7 +108,7 @@ async def service_logs(call: Call) -> Response:
     """Stream the logs of a service's tasks."""
     asked = read_options(call.request)
     service = find_service(call.view, call.request.params["id"])
-    return _stream(call, _LogReader(call, asked, _service_source(service)), call.view.spec(service))
+    return _stream(call, asked, _service_source(service), call.view.spec(service))
 
 
 async def task_logs(call: Call) -> Response:
@@ -111,7 +116,7 @@ async def task_logs(call: Call) -> Response:
     asked = read_options(call.request)
     task = find_task(call.view, call.request.params["id"])
     source = _task_source(task, if_gone=_describe_unavailable(task))
-    return _stream(call, _LogReader(call, asked, source), call.view.spec_of(task))
+    return _stream(call, asked, source, call.view.spec_of(task))
 
 
 async def any_logs(call: Call) -> Response:
@@ -122,8 +127,7 @@ async def any_logs(call: Call) -> Response:
         follows = asked.options.follow and end > await call.time()
         options = msgspec.structs.replace(asked.options, follow=follows)
         asked = msgspec.structs.replace(asked, options=options, until=end)
-    reader = _LogReader(call, asked, _choose_source(call.view, call.rights, query))
-    return respond.stream(reader.pieces(is_tty=False), wire.MULTIPLEXED)
+    return _stream(call, asked, _choose_source(call.view, call.rights, query), None)
 
 
 def read_tasks(
@@ -134,12 +138,7 @@ def read_tasks(
     `reasons` explain what is already known to be missing.
     """
     reader = _LogReader(call, asked, _Source(lambda _: tasks, lambda _: False), reasons)
-    return reader.pieces(is_tty=False)
-
-
-def incomplete(reasons: Iterable[str]) -> bytes:
-    """Return the final frame of a stream that lacks some lines."""
-    return wire.error_frame(_INCOMPLETE + ", ".join(reasons))
+    return reader.stream(is_tty=False)
 
 
 def is_node_gone(view: View, task: Task) -> bool:
@@ -191,18 +190,13 @@ def _service_source(service: Service, slot_key: str = "") -> _Source:
 def _stack_source(view: View, stack: str) -> _Source:
     """The tasks of a stack's services, also of those that a later deployment adds."""
 
-    def services(view: View) -> list[Service]:
-        all_services = view.services().values()
-        return [
-            entry for entry in all_services if view.spec(entry).labels.get(NAMESPACE_LABEL) == stack
-        ]
-
     def select(view: View) -> Iterable[Task]:
-        return (task for service in services(view) for task in view.tasks_of(service.id).values())
+        services = view.services_in(stack)
+        return (task for service in services for task in view.tasks_of(service.id).values())
 
-    if not services(view):
+    if not view.services_in(stack):
         raise NotFoundError("stack", stack)
-    return _Source(select, lambda view: bool(services(view)))
+    return _Source(select, lambda view: bool(view.services_in(stack)))
 
 
 def _had_container(task: Task) -> bool:
@@ -210,12 +204,21 @@ def _had_container(task: Task) -> bool:
     return task.status.container is not None or task.running_at > 0
 
 
-def _stream(call: Call, reader: "_LogReader", spec: ServiceSpec) -> Response:
-    container = spec.task_template.container_spec
-    is_tty = container is not None and container.tty
-    announces_frames = not is_tty and call.request.version >= wire.MULTIPLEXED_SINCE
-    content_type = wire.MULTIPLEXED if announces_frames else wire.RAW
-    return respond.stream(reader.pieces(is_tty=is_tty), content_type)
+def _stream(call: Call, asked: Asked, source: _Source, spec: ServiceSpec | None) -> Response:
+    """Return the response with the logs.  With a `spec` it has Docker's form, and else frames."""
+    resumption = read_resumption(call.request)
+    if resumption is not None and resumption.is_tty is not None:
+        is_tty = resumption.is_tty  # An update must not change the form within a stream.
+    else:
+        container = spec.task_template.container_spec if spec else None
+        is_tty = container is not None and container.tty
+    knows_type = spec is None or call.request.version >= wire.MULTIPLEXED_SINCE
+    content_type = wire.MULTIPLEXED if knows_type and not is_tty else wire.RAW
+    reader = _LogReader(call, asked, source)
+    if resumption is None:
+        return respond.stream(reader.stream(is_tty=is_tty), content_type)
+    pieces = reader.pieces(resumption.progress, is_tty=is_tty)
+    return respond_in_pieces(pieces, content_type, is_tty=is_tty)
 
 
 class _LogReader:
@@ -245,25 +248,49 @@ class _LogReader:
         #: The selected tasks as last seen.  They provide the details that mark each line.
         self._tasks: dict[TaskID, Task] = {}
 
-    async def pieces(self, *, is_tty: bool) -> AsyncGenerator[bytes, None]:
-        """Yield the body: frames, or plain lines if the task has a terminal."""
+    async def stream(self, *, is_tty: bool) -> AsyncGenerator[bytes, None]:
+        """Yield a body that no other leader will continue."""
         try:
+            async with contextlib.aclosing(self.pieces(LogProgress(), is_tty=is_tty)) as pieces:
+                async for piece in pieces:
+                    if piece.data:
+                        yield piece.data
+        except UnavailableError as error:
+            yield wire.incomplete([*self._reasons, str(error)])
+
+    async def pieces(self, progress: LogProgress, *, is_tty: bool) -> AsyncGenerator[Piece, None]:
+        """Yield what comes after `progress`: frames, or plain lines if the task has a terminal.
+
+        Raises UnavailableError when this manager no longer leads.
+        """
+        options = self._log_request.options
+        try:
+            if not options.follow:
+                self._record_removals(progress)
             if not self._is_done():
-                batches = self._cluster.read_logs(self._select, self._log_request.options)
+                batches = self._cluster.read_logs(self._select, options, progress)
                 async with contextlib.aclosing(batches):
                     async for batch in batches:
-                        if messages := self._filter_until(batch):
-                            yield b"".join(
-                                self._encode_message(message, is_tty=is_tty) for message in messages
-                            )
+                        messages = self._filter_until(batch)
+                        lines = [self._encode_message(one, is_tty=is_tty) for one in messages]
+                        yield Piece(data=b"".join(lines), positions=batch.positions)
                         self._record_batch(batch)
                         if self._is_done() or (not messages and await self._is_past_until()):
                             break
+        except UnavailableError:
+            raise
         except SwarmError as error:
             # The headers were sent long ago, so the error goes into the stream.
             self._reasons[str(error)] = None
         if self._reasons:
-            yield incomplete(self._reasons)
+            yield Piece(data=wire.incomplete(self._reasons))
+
+    def _record_removals(self, progress: LogProgress) -> None:
+        """Name the tasks whose logs an earlier leader has begun, and that are gone now."""
+        view = self._cluster.view()
+        for task_id in progress.positions:
+            if view.task(task_id) is None:
+                self._reasons[f"task {task_id} was removed while its log was read"] = None
 
     def _filter_until(self, batch: LogBatch) -> Sequence[LogMessage]:
         """Return the lines up to `until`.  A task that wrote a later line counts as ended."""

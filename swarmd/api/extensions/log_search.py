@@ -15,7 +15,6 @@ from swarmd.api.cluster import Call, CallHandler
 from swarmd.api.docker.logs import (
     NODE_IS_GONE,
     Asked,
-    incomplete,
     is_node_gone,
     read_options,
     read_tasks,
@@ -179,7 +178,7 @@ async def _stream_results(
                 yield piece
         return
     if problems:
-        yield incomplete(problems)
+        yield wire.incomplete(problems)
 
 
 def _encode_frames(

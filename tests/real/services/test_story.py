@@ -1,10 +1,13 @@
 """What the README shows, on three hosts with current engines, by the unmodified docker CLI."""
 
+import contextlib
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
 
-from tests.real.swarm import BRIEFLY, LONGEST_S, SLEEP, WEB, DockerError, RealSwarm
+from tests.real.swarm import BRIEFLY, COMMAND_S, LONGEST_S, SLEEP, WEB, DockerError, RealSwarm
 
 pytestmark = [pytest.mark.real, pytest.mark.shares_swarm]
 
@@ -82,6 +85,47 @@ def test_the_logs_of_a_service_come_from_every_node(swarm: RealSwarm) -> None:
     hosts = [swarm.host(number) for number in swarm.numbers]
     swarm.eventually("a line of each node", lambda: _lines_by_node(swarm, 1) == hosts)
     assert _lines_by_node(swarm, 2) == hosts
+
+
+def test_a_follower_gets_each_line_once_through_a_restart_and_a_change_of_leader(
+    swarm: RealSwarm, tmp_path: Path
+) -> None:
+    """The pieces of a long line share one time, by which alone the engine can begin."""
+    count = "i=0; while :; do printf '%-20000d\\n' $i; i=$((i+1)); sleep 0.3; done"
+    place = ("--constraint", f"node.hostname=={swarm.host(3)}")
+    create = ("service", "create", "--detach", "--init", "--name", "counter", *place)
+    swarm.docker(1, *create, "busybox", "sh", "-c", count)
+    swarm.settled("counter", 1)
+    files = {(1, "all"): tmp_path / "whole", (2, "0"): tmp_path / "news"}
+
+    def read(file: Path) -> list[int]:
+        return [int(word) for word in file.read_text().split()]
+
+    def expect_more() -> None:
+        counts = {file: len(read(file)) for file in files.values()}
+        swarm.eventually(
+            "more lines", lambda: all(len(read(file)) > counts[file] + 3 for file in counts)
+        )
+
+    with contextlib.ExitStack() as followers:
+        for (manager, tail), file in files.items():
+            argv = swarm.docker_command(manager, "service", "logs", "-f", "--raw", "-n", tail)
+            output = followers.enter_context(file.open("w"))
+            follower = subprocess.Popen([*argv, "counter"], stdout=output, stderr=output)
+            followers.enter_context(follower)
+            followers.callback(follower.kill)
+        expect_more()
+        swarm.daemons[3].end()
+        swarm.start(3)
+        expect_more()
+        for number in (2, 1):
+            transfer = ("swarm", "transfer-leadership", swarm.host(number))
+            argv = [sys.executable, "-m", "swarmd", "-H", swarm.daemons[1].url, *transfer]
+            subprocess.run(argv, timeout=COMMAND_S, check=True)
+            expect_more()
+    whole, news = map(read, files.values())
+    assert whole == list(range(len(whole)))
+    assert news == list(range(news[0], news[0] + len(news)))
 
 
 def test_the_compose_examples_work_as_their_comments_say(swarm: RealSwarm) -> None:

@@ -12,6 +12,7 @@ from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 import msgspec
 
 from swarmd.errors import EngineError
+from swarmd.lib.golang import moment_ns
 from swarmd.model.labels import TASK_ID_LABEL
 from swarmd.ports import Container, EngineEvent, EngineInfo, EngineNetwork, LogChunk, Volume
 from swarmd.ports.engine import Exec
@@ -312,8 +313,10 @@ class FakeEngine:
         assert not details
         if self.log_refusal is not None:
             raise self.log_refusal
-        assert (tail, since, streams) == ("all", "", (True, True))
-        sent = 0
+        assert (tail, streams) == ("all", (True, True))
+        sent = sum(
+            line.at < moment_ns(since or "0", 0) for line in self.lines.get(container_id, [])
+        )
         container = self.machine.containers.get(container_id)
         if container is not None and container.status == "created":
             return  # it has no log yet, and nobody waits for one
@@ -325,6 +328,8 @@ class FakeEngine:
             if not follow:
                 return
             await asyncio.sleep(0.1)
+            if self.log_refusal is not None:
+                raise self.log_refusal
 
     async def list_networks(self, label: str) -> Sequence[EngineNetwork]:
         await self._enter("list_networks")

@@ -6,7 +6,7 @@ import pytest
 
 from swarmd.agent.outbox import Outbox
 from swarmd.config import AgentConfig
-from swarmd.errors import EngineError, UnavailableError
+from swarmd.errors import EngineError, InvalidArgumentError, UnavailableError
 from swarmd.model.assignment import LogOptions, LogSubscription
 from swarmd.model.ids import TaskID
 from swarmd.model.spec import SECOND
@@ -149,13 +149,37 @@ async def test_a_reader_is_told_when_the_leader_refuses_the_lines() -> None:
     async with world.running():
         await run_first_task(world)
         world.engine.lines["c1"] = [LogChunk(stream=1, at=5, data=b"hello\n")]
-        manager.lines_refusal = UnavailableError("too many calls")
+        manager.lines_refusal = InvalidArgumentError("too many bytes")
         manager.subscriptions.put_nowait(LogSubscription(id="s1", task_ids=(TaskID("t1"),)))
         await until(lambda: manager.batches)
         [last] = manager.batches
         assert last.ended == ("t1",)
         assert list(last.errors) == ["t1"]
-        assert "too many calls" in last.errors[TaskID("t1")]
+        assert "too many bytes" in last.errors[TaskID("t1")]
+
+
+@in_virtual_time
+async def test_a_follower_misses_nothing_while_the_engine_is_away_or_the_leader_is_busy() -> None:
+    world = World()
+    manager = world.manager
+    lines = [LogChunk(stream=1, at=n // 2 + 1, data=b"%d" % n) for n in range(6)]
+    async with world.running():
+        await run_first_task(world)
+        world.engine.lines["c1"] = lines[:3]
+        manager.lines_refusal = UnavailableError("too many calls")
+        manager.subscriptions.put_nowait(
+            LogSubscription(id="s1", task_ids=(TaskID("t1"),), options=LogOptions(follow=True))
+        )
+        await asyncio.sleep(5)
+        manager.lines_refusal = None
+        world.engine.log_refusal = EngineError(0, "the engine restarts")
+        await asyncio.sleep(5)
+        world.engine.lines["c1"] = lines
+        world.engine.log_refusal = None
+        await asyncio.sleep(5)
+        sent = [message.data for batch in manager.batches for message in batch.messages]
+        assert sent == [line.data for line in lines]
+        assert not any(batch.ended for batch in manager.batches)
 
 
 @pytest.mark.parametrize("hangs", [False, True])

@@ -11,6 +11,7 @@ from swarmd.model.assignment import (
     Assignments,
     Heartbeat,
     LogBatch,
+    LogReceipt,
     LogSubscription,
     ManagerAddress,
     PayloadData,
@@ -241,12 +242,14 @@ class Client:
         while True:
             yield await self._manager.subscriptions.get()
 
-    async def publish_logs(self, batch: LogBatch) -> bool:
+    async def publish_logs(self, batch: LogBatch) -> LogReceipt:
         self._check()
+        if not (batch.number or batch.ended):
+            return LogReceipt.TAKEN  # the reader has room
         if batch.messages and self._manager.lines_refusal is not None:
             raise self._manager.lines_refusal
         self._manager.batches.append(batch)
-        return self._manager.is_read
+        return LogReceipt.TAKEN if self._manager.is_read else LogReceipt.GONE
 
     async def close(self) -> None:
         await asyncio.sleep(0)

@@ -40,6 +40,7 @@ from swarmd.model.assignment import LogBatch, LogOptions
 from swarmd.model.cluster import Cluster as ClusterRecord
 from swarmd.model.cluster import ClusterSpec, JoinSecrets
 from swarmd.model.ids import ClusterID, NetworkID, NodeID, RequestID, TaskID, Version
+from swarmd.model.log_position import LogProgress
 from swarmd.model.network import IPAMConfig, Network, NetworkSpec
 from swarmd.model.networking.dataplane import PlaneNetwork
 from swarmd.model.node import (
@@ -108,6 +109,7 @@ class FakeCluster:
         #: what a reader of logs gets
         self.batches: list[LogBatch] = []
         self.log_options: list[LogOptions] = []
+        self.log_progress: list[LogProgress] = []
         self.here: tuple[PlaneNetwork, ...] = ()
         self._tokens = first_token
         #: URL → how it answers
@@ -224,14 +226,16 @@ class FakeCluster:
         self.requests.append("leave")
 
     async def read_logs(
-        self, select: SelectTasks, options: LogOptions
+        self, select: SelectTasks, options: LogOptions, progress: LogProgress
     ) -> AsyncGenerator[LogBatch, None]:
         self.log_options.append(options)
         self.selected = [task.id for task in select(self.view())]
+        self.log_progress.append(progress)
         for batch in self.batches:
             yield batch
         if not options.follow:
             return
+        self.leads = False
         raise NoLeaderError
 
     # ---- Leadership

@@ -2,7 +2,7 @@
 
 import asyncio
 
-from swarmd.model.assignment import LogBatch
+from swarmd.model.assignment import LogBatch, LogReceipt
 from swarmd.net.serve import serve
 from swarmd.peers import methods
 from swarmd.peers.dispatcher_client import SLOW_CALL_S, RpcDispatcher
@@ -46,7 +46,7 @@ def test_a_pager_that_is_paused_for_minutes_gets_the_rest_of_the_logs(scene: Sce
             running = group.create_task(links.run())
             began = scene.loop.now
             leader = RpcDispatcher(links, "10.0.0.1:2377")
-            assert await leader.publish_logs(LogBatch(subscription_id="s"))
+            assert await leader.publish_logs(LogBatch(subscription_id="s")) is LogReceipt.TAKEN
             assert scene.loop.now - began >= PAUSE_S
             running.cancel()
 

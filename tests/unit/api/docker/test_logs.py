@@ -174,15 +174,6 @@ async def test_what_an_agent_could_not_read_is_named_at_the_end(api: Api) -> Non
     assert await read(api) == [(3, (INCOMPLETE + "no such container\n").encode())]
 
 
-async def test_a_follower_is_told_when_the_leader_goes(api: Api) -> None:
-    (one,) = await running(api)
-    api.cluster.batches = [batch((one, b"x\n"), ended=(one,))]
-    line, error = await read(api, follow="1")
-    assert line == (1, b"x\n")
-    assert error[0] == 3
-    assert b"The swarm does not have a leader" in error[1]
-
-
 async def test_following_one_task_ends_with_it(api: Api) -> None:
     (one,) = await running(api)
     api.cluster.batches = [batch((one, b"x\n"), ended=(one,)), batch((one, b"y\n"))]
