@@ -1,12 +1,15 @@
 """What the README shows, on three hosts with current engines, by the unmodified docker CLI."""
 
 import contextlib
+import http.client
+import socket
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
 
+from swarmd.dispatcher.logs import MAX_READERS
 from tests.real.swarm import BRIEFLY, COMMAND_S, LONGEST_S, SLEEP, WEB, DockerError, RealSwarm
 
 pytestmark = [pytest.mark.real, pytest.mark.shares_swarm]
@@ -126,6 +129,43 @@ def test_a_follower_gets_each_line_once_through_a_restart_and_a_change_of_leader
     whole, news = map(read, files.values())
     assert whole == list(range(len(whole)))
     assert news == list(range(news[0], news[0] + len(news)))
+
+
+def test_readers_that_do_not_read_leave_the_leader_time_to_answer(swarm: RealSwarm) -> None:
+    """The leader runs the task too.  No ping waits for the shortest election timeout, in CPU time."""
+    talk = "yes GET /api/v1/orders/12345 200 | head -n 20000; echo end; sleep 99999"
+    place = ("--constraint", f"node.hostname=={swarm.host(1)}")
+    create = ("service", "create", "--detach", "--init", "--name", "loud", *place)
+    swarm.docker(1, *create, "busybox", "sh", "-c", talk)
+    last_line = ("service", "logs", "--raw", "--tail", "1", "loud")
+    swarm.eventually("it has written all", lambda: "end" in swarm.docker(1, *last_line))
+    leader = swarm.daemons[1]
+    statistics = Path(f"/proc/{leader.pid()}/schedstat")
+
+    def read_cpu_s() -> float:
+        return int(statistics.read_text().split()[0]) / 1e9
+
+    with contextlib.ExitStack() as connections:
+
+        def connect() -> socket.socket:
+            client = connections.enter_context(socket.socket(socket.AF_UNIX))
+            client.connect(str(leader.socket_path))
+            return client
+
+        # It connects first, because the loop accepts one connection in each turn.
+        pinger = http.client.HTTPConnection("swarmd")
+        pinger.sock = connect()
+        request = b"GET /services/loud/logs?stdout=1&follow=1 HTTP/1.1\r\nHost: swarmd\r\n\r\n"
+        for _ in range(MAX_READERS):
+            connect().sendall(request)
+        waits_s: list[float] = []
+        while sum(waits_s) < 8:
+            before_s = read_cpu_s()
+            pinger.request("GET", "/_ping")
+            pinger.getresponse().read()
+            waits_s.append(read_cpu_s() - before_s)
+    assert max(waits_s) < 0.5
+    assert swarm.leader(1) == 1
 
 
 def test_the_compose_examples_work_as_their_comments_say(swarm: RealSwarm) -> None:
