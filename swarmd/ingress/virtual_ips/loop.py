@@ -51,7 +51,7 @@ from swarmd.ports import Kernel, Seconds
 
 log = logging.getLogger(__name__)
 
-#: Retry delay after a failed write; a container that was ending is gone by then.
+#: Retry delay after a failed write.
 AGAIN_S = 1.0
 #: After a round, the loop rests as long as the round took, but at most this.
 REST_S = 0.25
@@ -240,7 +240,7 @@ class VipLoop:
         )
 
     async def _reconcile(self, plane: DataPlane, now: Seconds) -> bool:
-        """Write the tables that are due, and return whether all writes succeeded."""
+        """Write the tables that are due; return False if a container that still runs refused one."""
         generation = self._write_progress.begin()
         tasks = self._tasks
         detached = self._detached
@@ -269,7 +269,7 @@ class VipLoop:
             has_ipv6 = any(wanted.table.ipv6 for batch in due for wanted in batch.values())
             if has_ipv6 and await self._ipv6_nat.check():
                 self._wakeup.ring()
-        return all(results)
+        return not has_failed
 
     async def clear(self, containers: Sequence[LocalTask]) -> None:
         """Remove the tables from containers that keep running outside the cluster's networks."""

@@ -6,6 +6,7 @@ import msgspec
 import pytest
 
 from swarmd.ingress.virtual_ips.loop import AGAIN_S, PERIOD_S, VipLoop
+from swarmd.lib.repairs import Repairs
 from swarmd.sim.fakes.kernel import applied
 from tests.beside import beside
 from tests.planes import CLIENT_3, STACK, WEB_2, plane, without_tasks
@@ -139,3 +140,18 @@ async def test_flows_are_moved_if_the_counters_cannot_be_read() -> None:
 async def test_a_restarted_daemon_watches_flows_unless_there_were_none(left, is_watched) -> None:
     (text,) = await written(Inherited({8: left}), ONE)
     assert ("swarmd_flows" in text) == is_watched
+
+
+@pytest.mark.parametrize("is_gone", [True, False])
+@in_virtual_time
+async def test_only_a_container_that_still_runs_can_fail_the_network(is_gone: bool) -> None:
+    recorder = Recorder()
+    (recorder.gone if is_gone else recorder.refusing).add(8)
+    repairs = Repairs()
+    vips = VipLoop(kernel(recorder), repairs=repairs)
+    async with beside(vips.run()):
+        vips.follow_tasks([task(CLIENT_3, 8)])
+        vips.follow(BOTH)
+        await asyncio.sleep(2 * PERIOD_S)
+    assert bool(repairs.warnings(())) is not is_gone
+    assert bool(repairs.kept(0).failures) is not is_gone
