@@ -95,7 +95,11 @@ class Crashes(msgspec.Struct, frozen=True, kw_only=True):
         return len(ended) >= _CRASHES_IN_LOOP or self.task.created_at - since >= _MAX_RETRY_TIME
 
     def _has_run(self, nanoseconds: int, now: Timestamp) -> bool:
-        return self.task.is_running and now - self.task.running_at >= nanoseconds
+        """Whether the task has run that long.  Neither its end nor its host's death undoes that."""
+        task = self.task
+        if task.is_terminal:
+            return not task.ended_within(nanoseconds)
+        return task.state is TaskState.RUNNING and now - task.running_at >= nanoseconds
 
 
 def group_by_slot(tasks: Iterable[Task]) -> dict[SlotKey, list[Task]]:
