@@ -16,6 +16,8 @@ from swarmd.ports import Seconds
 #: A fault is reported once it has lasted this long, which is a little under two heartbeats.  Most
 #: faults, such as those of a restart, clear sooner.
 _MIN_AGE_S: Seconds = 9.0
+#: These are reported at once.  They are certain, and the leader would blame the network meanwhile.
+_CERTAIN_KINDS = (FaultKind.STATE_DISK, FaultKind.ADVERTISED_PORT)
 #: After a task's last OOM kill, the fault lasts for twice the longest pause between its kills, but
 #: at least this long.
 _MIN_OOM_FAULT_S = 90.0
@@ -42,7 +44,8 @@ class StandingFaults:
         counts = Counter[str]()
         for key, fault in current.items():
             age_s = now - self._first_seen_at[key]
-            if age_s >= _MIN_AGE_S and counts[fault.kind] < MAX_FAULTS_PER_KIND:
+            is_due = age_s >= _MIN_AGE_S or fault.kind in _CERTAIN_KINDS
+            if is_due and counts[fault.kind] < MAX_FAULTS_PER_KIND:
                 counts[fault.kind] += 1
                 detail = fault.detail[:MAX_DETAIL_CHARS]
                 selected.append(replace(fault, detail=detail, age_s=int(age_s)))

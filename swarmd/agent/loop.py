@@ -64,6 +64,7 @@ from swarmd.model.node import NodeDescription
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.task import TaskState
 from swarmd.ports import Container, Disk, Engine, MemoryFiles, Timestamp
+from swarmd.ports.disk import is_full
 from swarmd.wire.container import CLUSTER_LABEL, ContainerHost
 
 log = logging.getLogger(__name__)
@@ -156,6 +157,8 @@ class Agent:
         self._stop_deadline: Timestamp = 0
         #: whether to rotate containers' logs, according to the leader's latest session message
         self._rotates_logs = False
+        #: whether the tasks' state waits for room on the disk
+        self.is_short_of_room = False
         #: set while `run` is active
         self._running: _Running | None = None
 
@@ -417,12 +420,14 @@ class Agent:
                         "could not write the tasks' state to the disk, trying again", extra=extra
                     )
                 is_failing = True
+                self.is_short_of_room = is_full(error)
                 worker.not_saved()
                 self._wakeup.ring()
                 await asyncio.sleep(_SAVE_RETRY_INTERVAL_S)
                 self._save_wakeup.ring()
                 continue
             is_failing = False
+            self.is_short_of_room = False
             worker.saved(revision)
             self._wakeup.ring()
 

@@ -47,9 +47,15 @@ def get_standing(runner: NodeRunner) -> Standing:
         node_id=identity.node_id,
         node_address=identity.host,
         managers=identity.managers,
-        warnings=node.planes.warnings,
+        warnings=_list_warnings(node),
         crashing=runner.ports.crashing(),
     )
+
+
+def _list_warnings(node: Node) -> tuple[str, ...]:
+    if problem := node.advertised_port.problem:
+        return (f"WARNING: this node is not reached: {problem}", *node.planes.warnings)
+    return node.planes.warnings
 
 
 async def examine(runner: NodeRunner, *, is_local: bool) -> Sequence[Answered]:

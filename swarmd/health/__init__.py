@@ -9,6 +9,7 @@ not taken for a recovery.
 problem      defines `Problem` and the grace times
 find         the whole list, and which problem follows from which
 hosts        nodes, managers and disks
+state_disks  nodes without room for swarmd's own state
 quorum       what a manager without a leader knows to be wrong
 stranded     what becomes of the slots of a host that is down, and whether to act
 clocks       wrong clocks, and a wrong time of the swarm

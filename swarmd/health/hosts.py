@@ -13,15 +13,16 @@ from msgspec.structs import replace
 from swarmd.dispatcher.nodes import ENGINE_AWAY, ENGINE_GRACE
 from swarmd.dispatcher.scheduler.data_steps import advise_reaching
 from swarmd.health.problem import BRIEF, CERTAIN, PLANNED, Facts, Finding, Problem, Topic, Undecided
+from swarmd.health.state_disks import find_full_state_disk
 from swarmd.health.stranded import assess_slots
 from swarmd.lib.advice import NextStep
 from swarmd.lib.golang import size_text
 from swarmd.lib.printable import quote_word
-from swarmd.model.faults import FaultKind
+from swarmd.model.faults import FaultKind, fault_key
 from swarmd.model.node import Availability, Node, NodeState, Role
 from swarmd.model.receiver import Severity
 from swarmd.model.task import VACATED
-from swarmd.ports import Timestamp
+from swarmd.ports import DiskSpace, Timestamp
 from swarmd.store.find import refer_to_node
 from swarmd.store.losses import list_stranded_slots
 from swarmd.store.marks import with_name
@@ -46,6 +47,11 @@ _DISK_COMMANDS = {
     "build cache": "docker builder prune --all",
     "other files": "du -xh --max-depth 4 --threshold 500M /",
 }
+#: The faults that keep a running manager from the others, with the cause that its outage then has.
+_OUTAGE_CAUSES = {
+    FaultKind.STATE_DISK: "it takes no part while its disk is full",
+    FaultKind.ADVERTISED_PORT: "it does not answer at the port that it advertises",
+}
 
 
 def node_key(node_id: str) -> str:
@@ -59,6 +65,7 @@ def findings(view: View, facts: Facts, now: Timestamp | None = None) -> Iterator
     for node in nodes:
         yield from _find_outage(view, node, facts, now)
         yield from _find_disk_problem(node, facts)
+        yield from _find_state_disk_problem(node, facts)
     yield from _find_manager_shortage(view, [node for node in nodes if node.is_voter], facts)
 
 
@@ -99,6 +106,8 @@ def _find_outage(view: View, node: Node, facts: Facts, now: Timestamp | None) ->
         since=node.status.since if is_down else 0,
         node_id=node.id,
     )
+    if not is_down:
+        problem = _add_reported_cause(node, problem, facts)
     # Notify soon: the node has already waited for its engine, and running tasks show that this was
     # not an orderly shutdown.
     if lacks_engine and any(task.is_running for task in view.tasks_on(node.id).values()):
@@ -121,6 +130,15 @@ def _find_outage(view: View, node: Node, facts: Facts, now: Timestamp | None) ->
         note = f"It can return by itself until its certificate expires on {deadline}"
         problem = replace(problem, cause=". ".join(filter(None, (problem.cause, note))))
     yield _add_steps(view, node, problem, now) if is_down and not lacks_engine else problem
+
+
+def _add_reported_cause(node: Node, outage: Problem, facts: Facts) -> Problem:
+    """Give the outage of a manager the cause that the manager itself reports, if there is one."""
+    faults = report.faults if (report := facts.reports.get(node.id)) else ()
+    for kind, cause in _OUTAGE_CAUSES.items():
+        if any(fault.kind == kind for fault in faults):
+            return replace(outage, cause=cause, follows=fault_key(kind, node.id))
+    return outage
 
 
 def _add_steps(view: View, node: Node, outage: Problem, now: Timestamp | None) -> Problem:
@@ -265,13 +283,29 @@ def _advise_third_manager(view: View) -> NextStep:
     )
 
 
+def _disk_key(node: Node) -> str:
+    return f"disk/{node.id}"
+
+
+def _find_state_disk_problem(node: Node, facts: Facts) -> Iterator[Problem]:
+    if problem := find_full_state_disk(node, facts):
+        # Most hosts have one disk, and then the engine's problem says what takes it up.
+        disk = facts.disks.get(node.id)
+        is_engine_full = disk is not None and _used_percent(disk) >= _CRITICAL_PERCENT
+        yield replace(problem, follows=_disk_key(node)) if is_engine_full else problem
+
+
+def _used_percent(disk: DiskSpace) -> int:
+    return 100 * disk.used_bytes // (disk.total_bytes or 1)
+
+
 def _find_disk_problem(node: Node, facts: Facts) -> Iterator[Finding]:
-    key = f"disk/{node.id}"
+    key = _disk_key(node)
     disk = facts.disks.get(node.id)
     if disk is None or not disk.total_bytes:
         yield Undecided(key)
         return
-    percent = 100 * disk.used_bytes // disk.total_bytes
+    percent = _used_percent(disk)
     if percent >= _WARNING_PERCENT:
         faults = report.faults if (report := facts.reports.get(node.id)) else ()
         usage = next((fault for fault in faults if fault.kind == FaultKind.DISK), None)

@@ -78,6 +78,12 @@ _WORDINGS = {
     FaultKind.NETWORK: _Wording(
         Topic.NETWORK, Severity.WARNING, "{} cannot set up a network or port", "swarmd doctor"
     ),
+    FaultKind.ADVERTISED_PORT: _Wording(
+        Topic.NETWORK,
+        Severity.CRITICAL,
+        "{} does not answer at the port that it advertises",
+        "swarmd doctor",
+    ),
     FaultKind.CRASHING_LOOP: _Wording(
         Topic.DAEMON,
         Severity.CRITICAL,

@@ -28,11 +28,18 @@ _MAX_NAMES = 4
 
 
 def find_lost_quorum(
-    view: View, own_id: str, reached: Collection[str], since: Timestamp, now: Timestamp
+    view: View,
+    own_id: str,
+    reached: Collection[str],
+    since: Timestamp,
+    now: Timestamp,
+    *,
+    full: Collection[str],
 ) -> Found:
     """Return the lost quorum and its effects as a list of problems.
 
     `reached` are the Raft members to which this manager has a connection, including itself.
+    `full` are those that are known to have no room on their disk.
     """
     members = ((node, node.member) for node in view.nodes().values() if node.member)
     voters = [(node, member) for node, member in members if node.is_voter]
@@ -42,15 +49,12 @@ def find_lost_quorum(
     own_node = view.node(own_id)
     reached_count = len(voters) - len(unreached_names)
     condition = "has no leader" if 2 * reached_count > len(voters) else "has lost the quorum"
-    names = ", ".join(unreached_names[:_MAX_NAMES]) + (
-        " and others" if len(unreached_names) > _MAX_NAMES else ""
-    )
     root = Problem(
         key=KEY,
         topic=Topic.MANAGERS,
         severity=Severity.CRITICAL,
         title=f"{own_node.hostname if own_node else own_id} {condition}: it reaches {reached_count} of {len(voters)} managers",
-        cause=f"it does not reach {names}. {_CONSEQUENCE}"
+        cause=f"it does not reach {_join_names(unreached_names)}. {_CONSEQUENCE}"
         if unreached_names
         else "the managers cannot elect one, perhaps because a disk is full or hangs",
         command="swarmd doctor",
@@ -59,9 +63,30 @@ def find_lost_quorum(
         steps=QUORUM_STEPS if unreached_names else (),
         needs_action=True,
     )
+    full_names = sorted(node.hostname or node.id for node, voter in voters if voter.raft_id in full)
+    running = [voter for _, voter in voters if voter.raft_id in reached or voter.raft_id in full]
+    if full_names and 2 * len(running) > len(voters):  # room would bring the quorum back
+        root = _blame_disks(root, own_node.hostname if own_node else own_id, full_names)
     effects = sorted(_list_stopped_slots(view, since, now), key=lambda problem: problem.title)
     problems = {problem.key: problem for problem in (root, *effects)}
     return Found(problems, frozenset(problems))
+
+
+def _blame_disks(root: Problem, own_name: str, full_names: Sequence[str]) -> Problem:
+    """Name the full disks.  Those managers run, so no step may advise to go on without them."""
+    return replace(
+        root,
+        title=f"{own_name} has no leader: the disk with swarmd's state is full on "
+        f"{_join_names(full_names)}",
+        cause="a manager takes no part while it has no room, and then resumes by itself. Delete "
+        f"nothing in its state directory. {_CONSEQUENCE}",
+        steps=(),
+        outlook="Make room there",
+    )
+
+
+def _join_names(names: Sequence[str]) -> str:
+    return ", ".join(names[:_MAX_NAMES]) + (" and others" if len(names) > _MAX_NAMES else "")
 
 
 def _list_stopped_slots(view: View, since: Timestamp, now: Timestamp) -> Iterator[Problem]:

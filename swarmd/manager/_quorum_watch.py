@@ -38,6 +38,8 @@ _STATE_FILE = "quorum-alarm"
 _INTERVAL_S: Seconds = 2.0
 _RETRY_DELAY_S: Seconds = 30.0
 _CALL_TIMEOUT_S: Seconds = 3.0
+#: A client waits for the answers about disks, and most managers that are asked are down.
+_DISK_TIMEOUT_S: Seconds = 1.0
 
 #: Receiver id → the incidents that were reported to it, and have had no all-clear.
 _OpenIncidents = dict[str, Mapping[str, Incident]]
@@ -49,6 +51,7 @@ class _WatchStatus(Record, frozen=True, kw_only=True):
     hears_leader: bool = False
     #: the ids of the receivers to which this manager has sent an alarm
     told: tuple[str, ...] = ()
+    is_disk_full: bool = False
 
 
 class QuorumWatch:
@@ -68,9 +71,12 @@ class QuorumWatch:
 
     async def answer(self, _peer: Peer, _payload: bytes) -> bytes:
         """Answer another manager with a `_WatchStatus`."""
-        return pack(
-            _WatchStatus(hears_leader=self._raft.hears_leader, told=tuple(self._open_incidents))
+        status = _WatchStatus(
+            hears_leader=self._raft.hears_leader,
+            told=tuple(self._open_incidents),
+            is_disk_full=not self._raft.has_room,
         )
+        return pack(status)
 
     async def find_problems(self) -> Found:
         """Return the lost quorum and its effects.
@@ -85,8 +91,15 @@ class QuorumWatch:
         own_node_id = next(
             (manager.node_id for manager in managers_of(view) if manager.raft_id == status.id), ""
         )
-        reached = {member.id for member in status.members if member.is_connected}
-        return find_lost_quorum(view, own_node_id, reached, self._since, self._store.now())
+        reached: set[str] = {member.id for member in status.members if member.is_connected}
+        unreached = [member.id for member in status.members if not member.is_connected]
+        answers = await self._ask_managers(view, unreached, _DISK_TIMEOUT_S)
+        full = [raft_id for raft_id, answer in answers.items() if answer.is_disk_full]
+        if not self._raft.has_room:
+            full.append(status.id)
+            reached.update(answers)  # it has closed its Raft connections itself
+        now = self._store.now()
+        return find_lost_quorum(view, own_node_id, reached, self._since, now, full=full)
 
     async def run(self) -> None:
         """Run until cancelled."""
@@ -117,8 +130,11 @@ class QuorumWatch:
     async def _send_alarms(self) -> bool:
         """Send the alarms that no manager has sent yet.  Return False if a message has failed."""
         status = self._raft.status()
+        # A manager with a full disk has closed its Raft connections, but can still call the others.
         other_ids = [
-            member.id for member in status.members if member.is_connected and member.id != status.id
+            member.id
+            for member in status.members
+            if member.id != status.id and (member.is_connected or not self._raft.has_room)
         ]
         # Each manager with a lower Raft id gets one more period (`BRIEF`) to send first.
         turn = 1 + sum(other < status.id for other in other_ids)
@@ -134,7 +150,9 @@ class QuorumWatch:
             for alarm in list_alarms(view, problems, self._store.now())
             if alarm.id not in self._open_incidents
         ]
-        answers = await self._ask_managers(view, other_ids) if alarms else []
+        if not alarms:
+            return True
+        answers = (await self._ask_managers(view, other_ids, _CALL_TIMEOUT_S)).values()
         if any(answer.hears_leader for answer in answers):
             return True  # the swarm has a leader, which reports that this manager is cut off
         notified_ids = {receiver_id for answer in answers for receiver_id in answer.told}
@@ -162,16 +180,22 @@ class QuorumWatch:
                     results.append(await self._send(receiver, all_clears, {}))
         return all(results)
 
-    async def _ask_managers(self, view: View, raft_ids: Sequence[str]) -> list[_WatchStatus]:
-        """Ask the other managers whom they have notified."""
-        answers = []
-        for manager in managers_of(view):
-            if manager.raft_id not in raft_ids:
-                continue
+    async def _ask_managers(
+        self, view: View, raft_ids: Sequence[str], timeout_s: Seconds
+    ) -> dict[str, _WatchStatus]:
+        """Ask these managers at the same time, and return the answers by Raft id."""
+        answers: dict[str, _WatchStatus] = {}
+
+        async def ask(raft_id: str, address: str) -> None:
             with contextlib.suppress(SwarmError, TimeoutError):
-                async with asyncio.timeout(_CALL_TIMEOUT_S):
-                    call = self._links.call(manager.address, methods.QUORUM, b"", timeout_s=None)
-                    answers.append(unpack(await call, _WatchStatus))
+                async with asyncio.timeout(timeout_s):
+                    call = self._links.call(address, methods.QUORUM, b"", timeout_s=None)
+                    answers[raft_id] = unpack(await call, _WatchStatus)
+
+        async with asyncio.TaskGroup() as group:
+            for manager in managers_of(view):
+                if manager.raft_id in raft_ids:
+                    group.create_task(ask(manager.raft_id, manager.address))
         return answers
 
     async def _send(

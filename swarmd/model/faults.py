@@ -59,6 +59,10 @@ class FaultKind(StrEnum):
     POOL_SCRUB = "pool-scrub"
     #: the id of a task whose mount does not lead to swarmd's present API socket
     SOCKET = "socket"
+    #: the one of `ports.disk.FOLDERS` in which a write has found no room; the detail is its path
+    STATE_DISK = "state-disk"
+    #: no subject; a manager does not find the node at the port that it advertises
+    ADVERTISED_PORT = "advertised-port"
 
 
 class Fault(Record, frozen=True, kw_only=True):

@@ -12,6 +12,7 @@ facts                collects the facts for the node's description
 faults               collects the node's faults for its heartbeats
 _addresses           finds the address of another node's port
 address_watch        notices that its address has changed
+advertised_port      checks that it is found at a port on which it does not listen
 identity_writer      keeps its identity on the disk
 certificate_renewal  renews its certificate
 gossip_setup         creates its gossip from its identity

@@ -9,6 +9,7 @@ import asyncio
 import contextlib
 import logging
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
+from pathlib import PurePosixPath
 
 from msgspec.structs import replace
 
@@ -23,6 +24,7 @@ from swarmd.model.faults import Fault, FaultKind
 from swarmd.model.storage.writers import needs_guard
 from swarmd.ports import DiskSpace, Seconds
 from swarmd.ports.bundle import Ports
+from swarmd.ports.disk import AGENT_FOLDER, RAFT_FOLDER
 from swarmd.ports.engine import EngineImage
 from swarmd.usage.collector import measure_engine_disk
 from swarmd.volumes.take_over.runner import TakeOvers
@@ -169,6 +171,16 @@ def list_socket_faults(tasks: Iterable[Local], held: HeldSocket | None) -> Itera
         wants_swarm_socket = local.spec.docker_socket == SWARM and local.is_wanted
         if wants_swarm_socket and container and container.labels.get(INODE_LABEL) != held_inode:
             yield Fault(kind=FaultKind.SOCKET, subject=local.task.id)
+
+
+def list_state_faults(
+    state_dir: str, *, is_raft_short: bool, is_agent_short: bool
+) -> Iterator[Fault]:
+    """Yield a fault if Raft or the agent finds no room in its folder of the state directory."""
+    if is_raft_short or is_agent_short:
+        folder = RAFT_FOLDER if is_raft_short else AGENT_FOLDER
+        path = PurePosixPath(state_dir, folder)
+        yield Fault(kind=FaultKind.STATE_DISK, subject=folder, detail=str(path))
 
 
 def _is_filling(space: DiskSpace, *, was_filling: bool) -> bool:

@@ -9,7 +9,7 @@ or restored; `begun_at` is the time of that start.
 
 import asyncio
 import logging
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -39,6 +39,7 @@ from swarmd.manager.hooks import NodeHooks, RoleWatcherHooks
 from swarmd.manager.recovery import AnnouncementReply, LeaderAnnouncement, following
 from swarmd.manager.role_watcher import RoleWatcher
 from swarmd.model.assignment import ManagerAddress, SessionMessage
+from swarmd.model.faults import Fault
 from swarmd.model.features import OLDEST_LEVEL
 from swarmd.model.ids import NodeID
 from swarmd.model.networking.dataplane import PlaneNode
@@ -48,10 +49,11 @@ from swarmd.net.addresses import join_address
 from swarmd.net.serve import Handler, serve
 from swarmd.node._addresses import locate_plane_node, locate_port
 from swarmd.node.address_watch import follow_address
+from swarmd.node.advertised_port import AdvertisedPort
 from swarmd.node.certificate_renewal import CertificateRenewal
 from swarmd.node.container_inventory import InventoryCache, InventorySource
 from swarmd.node.facts import current_facts
-from swarmd.node.faults import NodeFaults, list_socket_faults
+from swarmd.node.faults import NodeFaults, list_socket_faults, list_state_faults
 from swarmd.node.gossip_setup import is_live, list_dead, new_gossip, seeds
 from swarmd.node.gossip_verdicts import Liveness
 from swarmd.node.identity_writer import IdentityWriter, apply_session
@@ -174,9 +176,16 @@ class Node:
         )
         self._inventory_source = InventorySource(ports.engine)
         self.inventory = InventoryCache(get_identity, self._records, self.peers)
+        self.advertised_port = AdvertisedPort(get_identity, self._records, self.links, self.peers)
         #: runs the checks of `swarmd doctor`
         self.checker = Checker(
-            ports, get_identity, self.peers, self.gossip.alive, self.planes, settings.state_dir
+            ports,
+            get_identity,
+            self.peers,
+            self.gossip.alive,
+            self.planes,
+            settings.state_dir,
+            get_port_problem=lambda: self.advertised_port.problem,
         )
         #: keeps the logs of ended tasks
         self.keeper = Keeper(ports, settings.kept_logs, identity.cluster_id, self._tasks)
@@ -221,11 +230,7 @@ class Node:
                 on_engine=self._on_engine,
                 on_standalone=self._on_standalone,
                 before_removal=self._before_removal,
-                list_faults=lambda: (
-                    *self._faults.list_faults(),
-                    *self.entrance.list_faults(),
-                    *list_socket_faults(self._tasks(), self._settings.facts.held_socket),
-                ),
+                list_faults=self._list_faults,
                 guard_start=TaskStarts(self._ports, self._mirrors, self._tasks).guard,
                 restore_folder=self._artifacts.restore_folder,
                 admit=self._runner.admit,
@@ -234,6 +239,17 @@ class Node:
             self._settings.agent,
             node_id=self.identity.node_id,
             cluster_id=self.identity.cluster_id,
+        )
+
+    def _list_faults(self) -> Iterator[Fault]:
+        yield from self._faults.list_faults()
+        yield from self.entrance.list_faults()
+        yield from self.advertised_port.list_faults()
+        yield from list_socket_faults(self._tasks(), self._settings.facts.held_socket)
+        yield from list_state_faults(
+            self._settings.state_dir,
+            is_raft_short=self.manager is not None and self.manager.raft.is_short_of_room,
+            is_agent_short=self.agent.is_short_of_room,
         )
 
     async def _before_removal(self, container_id: str) -> None:
@@ -305,6 +321,7 @@ class Node:
                     ("connections", self._listener.run),
                     ("identity", self._writer.run),
                     ("address", partial(follow_address, self._ports, self._own, self._move)),
+                    ("advertised port", self.advertised_port.run),
                     ("data plane", self.planes.run),
                     ("usage", self.sampler.run),
                     ("inventory", self.inventory.run),
@@ -449,7 +466,11 @@ class Node:
         }
         if self.manager is None:
             return handlers.get(method)
-        handlers |= {methods.DISCOVER: self._hooks.api.discover, **self._artifacts.manager_handlers}
+        handlers |= {
+            methods.DISCOVER: self._hooks.api.discover,
+            methods.CALL_BACK: self.advertised_port.call_back,
+            **self._artifacts.manager_handlers,
+        }
         return handlers.get(method) or self.manager.handlers.get(method)
 
     async def _export(self) -> bytes:

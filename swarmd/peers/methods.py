@@ -102,6 +102,8 @@ ENLIST = "raft.enlist"
 RETIRE = "raft.retire"
 CLOCK = "manager.clock"
 QUORUM = "manager.quorum"
+#: A port → whether the manager finds the caller at that port of the caller's address.
+CALL_BACK = "manager.call_back"
 FORWARD = "api.forward"
 DISCOVER = "api.discover"
 #: This is no call, but the permission to open a Raft connection.
@@ -197,6 +199,7 @@ RULES: Mapping[str, Access] = {
     RETIRE: Access.NODES,
     CLOCK: Access.MANAGERS,
     QUORUM: Access.MANAGERS,
+    CALL_BACK: Access.NODES,
     FORWARD: Access.MANAGERS,
     DISCOVER: Access.NODES,
     STEP: Access.MANAGERS,

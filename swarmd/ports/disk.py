@@ -6,8 +6,10 @@ from typing import Protocol, TypeVar
 
 T = TypeVar("T")
 
-#: The folders of Raft and of the agent.  Each may be a symbolic link to another disk.
-FOLDERS = ("raft/", "agent/")
+RAFT_FOLDER = "raft/"
+AGENT_FOLDER = "agent/"
+#: Each of these may be a symbolic link to another disk.
+FOLDERS = (RAFT_FOLDER, AGENT_FOLDER)
 
 
 def is_full(error: OSError) -> bool:

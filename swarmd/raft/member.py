@@ -353,7 +353,7 @@ class RaftDriver:
     async def _submit(self, command: bytes | Change) -> bytes:
         """Queue a command or membership change, and wait for its result."""
         core = self._require_leader()
-        if self._is_disk_full or self._storage.journal.is_short:
+        if self.is_short_of_room:
             raise DiskFullError(_DISK_FULL_MESSAGE)
         if self._successor is not None:
             raise NotLeaderError(None)
@@ -488,6 +488,11 @@ class RaftDriver:
     def has_room(self) -> bool:
         """Whether the disk has space; without it, this member takes no part in the cluster."""
         return not self._is_disk_full
+
+    @property
+    def is_short_of_room(self) -> bool:
+        """Whether the disk is full, or so nearly full that this member refuses proposals."""
+        return self._is_disk_full or self._storage.journal.is_short
 
     def unapplied(self) -> Mapping[int, bytes]:
         """Return the unapplied commands by index, committed or not; empty if not running."""

@@ -104,7 +104,7 @@ IO = {
     "manager.following": "loop pulls",
     "net": "caller contexts datagrams https serve streams tls",
     "node": (
-        "address_watch certificate_renewal container_inventory faults gossip_verdicts identity_writer liveness_probe "
+        "address_watch advertised_port certificate_renewal container_inventory faults gossip_verdicts identity_writer liveness_probe "
         "manager_addresses node"
     ),
     "peers": "api_tunnel dispatcher_client fan_out listener manager_picker pool versions",

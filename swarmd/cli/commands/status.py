@@ -27,6 +27,7 @@ _MAX_CHANGES = 6
 _MAX_UNSAVED = 5
 _MAX_OLD_COPIES = 5
 _NO_QUORUM = "quorum"
+_STATE_DISK = "state-disk/"
 
 
 @command("status")
@@ -82,9 +83,14 @@ def _list_full_nodes(problems: Sequence[Json]) -> set[str]:
     """Return the nodes with a full disk, on which the user may be advised to remove old copies.
 
     If any disk has another problem, such as a failing file system, return no nodes, because an old
-    copy may then be the last good copy of the data.
+    copy may then be the last good copy of the data.  The disk with swarmd's own state does not
+    count, because it may have no volumes.
     """
-    disk_problems = [problem for problem in problems if problem["Kind"] == "disk"]
+    disk_problems = [
+        problem
+        for problem in problems
+        if problem["Kind"] == "disk" and not problem["Key"].startswith(_STATE_DISK)
+    ]
     if all(problem.get("IsFull") for problem in disk_problems):
         return {problem["NodeID"] for problem in disk_problems if not _can_grow(problem)}
     return set()

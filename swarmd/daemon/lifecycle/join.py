@@ -6,6 +6,7 @@ stops the node and deletes its files, so that the user can try again.
 """
 
 import asyncio
+import contextlib
 
 import msgspec
 
@@ -44,6 +45,8 @@ from swarmd.wire.swarm import JoinRequest
 JOIN_CALL_S = 15.0
 #: The pause before managers that had no leader are asked again.
 JOIN_AGAIN_S = 0.5
+#: How long a join waits for a manager to try the advertised port.
+_PORT_CHECK_S = 10.0
 STILL_JOINING = (
     "Timeout was reached before node joined. The attempt to join the swarm will continue in the "
     'background. Use the "docker info" command to see the current swarm status of your node.'
@@ -86,7 +89,7 @@ async def begin(request: JoinRequest, addresses: Addresses, runner: NodeRunner) 
 
 
 async def await_joined(node: Node, runner: NodeRunner) -> None:
-    """Wait until the new node is active in the swarm.
+    """Wait until the new node is active in the swarm, and check the port that it advertises.
 
     Raises UnavailableError.  The join is undone if the node stopped, but not on a timeout.
     """
@@ -97,7 +100,10 @@ async def await_joined(node: Node, runner: NodeRunner) -> None:
             async with asyncio.timeout(READY_S):
                 await runner.until(lambda: _has_joined(node, runner))
         except TimeoutError:
-            raise UnavailableError(STILL_JOINING) from None
+            # A manager gets no copy of the log unless the leader reaches it.
+            problem = await _check_port(node)
+            cause = f"\nThis node is not reached: {problem}" if problem else ""
+            raise UnavailableError(STILL_JOINING + cause) from None
         except UnavailableError:
             # `changing` is the lock that is held while the node starts or stops.  Another request,
             # such as a leave, may have removed or replaced our node before we get it.
@@ -105,6 +111,15 @@ async def await_joined(node: Node, runner: NodeRunner) -> None:
                 if runner.node is node:
                     await runner.undo()
             raise
+    await _check_port(node)  # A worker works all the same, and `docker info` has the warning.
+
+
+async def _check_port(node: Node) -> str:
+    """Return why the node is not found at its advertised port, or "" if nothing shows that."""
+    with contextlib.suppress(TimeoutError):  # the node repeats the check by itself
+        async with asyncio.timeout(_PORT_CHECK_S):
+            await node.advertised_port.check()
+    return node.advertised_port.problem
 
 
 def _has_joined(node: Node, runner: NodeRunner) -> bool:

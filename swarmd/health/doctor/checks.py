@@ -41,7 +41,7 @@ _SMALL_PING_BYTES = 100
 class Checker:
     """Runs the doctor's checks on one node."""
 
-    def __init__(
+    def __init__(  # noqa: PLR0913 - the parts of the node
         self,
         ports: Ports,
         identity: Callable[[], Identity],
@@ -49,6 +49,8 @@ class Checker:
         alive: Callable[[], Collection[str]],
         planes: DataPlanes,
         state_dir: str,
+        *,
+        get_port_problem: Callable[[], str],
     ) -> None:
         self._ports = ports
         self._identity = identity
@@ -57,6 +59,7 @@ class Checker:
         self._alive = alive
         self._planes = planes
         self._state_dir = state_dir
+        self._get_port_problem = get_port_problem
 
     async def answer(self, _peer: Peer, payload: bytes) -> bytes:
         """Answer a manager's request for checks.  The payload is `Asked`, the reply `Examined`."""
@@ -100,6 +103,7 @@ class Checker:
             facts,
             kept=msgspec.structs.replace(kept, failures=(*crashing, *kept.failures)),
             warnings=planes.list_warnings(down),
+            port_problem=self._get_port_problem(),
             fault_kinds={text.removeprefix("WARNING: "): kind for text, kind in kinds.items()},
         )
 

@@ -143,6 +143,8 @@ class HostFacts(msgspec.Struct, frozen=True, kw_only=True):
     warnings: tuple[str, ...] = ()
     #: The `FaultKind` of each warning and failure that heartbeats report too, by its text.
     fault_kinds: dict[str, str] = {}
+    #: Why no manager finds the node at the port that it advertises, or an empty string.
+    port_problem: str = ""
     #: the engine writes firewall rules, and somebody has removed them
     lacks_engine_rules: bool = False
     limits: Limits = Limits()

@@ -14,7 +14,8 @@ from msgspec.structs import replace
 from swarmd.defaults import NODE_PORT, VXLAN_PORT
 from swarmd.health.doctor.facts import Finding, HostFacts, Limit, Limits, Severity
 from swarmd.health.doctor.firewall import VRRP, closed, closed_by_firewalld, drops_outgoing
-from swarmd.model.faults import fault_key
+from swarmd.health.state_disks import advise_measuring
+from swarmd.model.faults import FaultKind, fault_key
 from swarmd.model.networking.devices import (
     BRIDGE_PREFIX,
     GOSSIP_PORT,
@@ -317,6 +318,9 @@ def _check_tunnel(facts: HostFacts) -> Iterator[Finding]:
 
 def _check_networks(facts: HostFacts, node_id: str) -> Iterator[Finding]:
     """Report the warnings, failures and repairs of the networks that swarmd maintains."""
+    if problem := facts.port_problem:
+        finding = _problem(f"This node is not reached: {problem}.")
+        yield replace(finding, key=fault_key(FaultKind.ADVERTISED_PORT, node_id))
     keys = {text: fault_key(kind, node_id) for text, kind in facts.fault_kinds.items()}
     # `facts.kept` has the recent failures and repairs of the node's networks.  The warnings of
     # `docker info` repeat some of the failures, and those warnings are skipped.
@@ -402,16 +406,15 @@ def _make_open_command(facts: HostFacts, closed_ports: list[str]) -> str:
 
 
 def _check_resources(facts: HostFacts) -> Iterator[Finding]:
+    engine_folders = (facts.engine.root_dir, facts.engine.image_dir) if facts.engine else ()
     for room in facts.rooms:
-        if room.free_bytes < _FULL_DISK_BYTES:
-            yield _problem(
-                f"The disk of {room.folder} is full: free some space there.", "docker system df"
-            )
-        elif room.free_bytes < _LOW_DISK_BYTES:
-            yield _warning(
-                f"The disk of {room.folder} has {room.free_bytes / _GIB:.1f} GiB left.",
-                "docker system df",
-            )
+        folder = room.folder
+        free_bytes = room.free_bytes
+        remedy = "docker system df" if folder in engine_folders else advise_measuring(folder)
+        if free_bytes < _FULL_DISK_BYTES:
+            yield _problem(f"The disk of {folder} is full: free some space there.", remedy)
+        elif free_bytes < _LOW_DISK_BYTES:
+            yield _warning(f"The disk of {folder} has {free_bytes / _GIB:.1f} GiB left.", remedy)
     if facts.is_clock_kept is False:
         yield _warning(
             "The clock is not synchronized with a time server.", "timedatectl set-ntp true"

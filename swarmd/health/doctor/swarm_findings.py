@@ -11,6 +11,7 @@ from collections.abc import Set as AbstractSet
 
 import msgspec
 
+from swarmd.defaults import NODE_PORT
 from swarmd.health.clocks import clock_key
 from swarmd.health.doctor.facts import Answered, Finding, Reach, Severity
 from swarmd.lib.advice import Advice, NextStep, chain_steps
@@ -245,6 +246,11 @@ def _advise_on_port(port_error: str, port: int) -> str:
     """Return the advice for a connection that failed with this error."""
     if "Network is unreachable" in port_error:
         return "there is no route: see `ip address` and `ip route`"
+    if "refused" in port_error and port != NODE_PORT:
+        return (
+            f"start its swarmd, check that it listens on {port} (--listen-addr) or that the port "
+            f"is forwarded, or open {port}/tcp"
+        )
     if "refused" in port_error or "No route to host" in port_error:
         return f"start the host and its swarmd, or open {port}/tcp"
     return f"open {port}/tcp"
