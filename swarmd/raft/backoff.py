@@ -45,4 +45,5 @@ class Backoff:
         return _FACTORS[self._count_failed(now)]
 
     def _count_failed(self, now: Seconds) -> int:
-        return max(0, self._failed_count - int((now - self._calm_since) / CALM_S))
+        calm_periods = int(max(0, now - self._calm_since) / CALM_S)
+        return max(0, self._failed_count - calm_periods)
