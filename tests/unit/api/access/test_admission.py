@@ -11,7 +11,7 @@ from swarmd.api.access.known_fields import KNOWN, unknown_fields
 from swarmd.api.access.writes import MOST_OBJECTS
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.settings import SETTINGS
-from swarmd.model.spec import ContainerSpec
+from swarmd.model.spec import SECOND, ContainerSpec
 from swarmd.model.storage.loss import Loss
 from swarmd.store.entry import Delete, Kind, PutCluster, PutLoss, PutNode
 from tests.unit.api.access.parts import Client, owned, spec
@@ -288,6 +288,9 @@ async def test_a_removed_secret_of_an_earlier_spec_does_not_close_the_stack(root
     await ci.ok(CREATE, _with(Secrets=[secret]))
     await root.api.cluster.settle()
     await ci.ok(UPDATE, spec(), version=ci.version)
+    await root.api.cluster.settle()
+    root.api.cluster.now += 60 * SECOND  # The update has completed after its monitor period.
+    await root.api.cluster.settle()
     await ci.ok("DELETE /secrets/shop_key")
     await ci.ok(UPDATE, _with(Image="web:2"), version=ci.version)
 
