@@ -79,7 +79,7 @@ def _is_run_differently(old: ServiceSpec, new: ServiceSpec) -> bool:
     A restart policy can turn a server into work that ends, whose node runs it without the image's
     health check.
     """
-    has_other_policy = old.restarts_after_success != new.restarts_after_success
+    has_other_policy = old.task_template.restart_policy != new.task_template.restart_policy
     has_other_kind = has_other_policy and old.runs_to_completion != new.runs_to_completion
     return has_other_kind or old.docker_socket != new.docker_socket
 
@@ -88,7 +88,7 @@ def _has_same_ports(old: ServiceSpec, new: ServiceSpec) -> bool:
     """Whether a container that was made for the ports of `old` serves those of `new`."""
     if is_in_mesh(old) != is_in_mesh(new) or host_bindings(old) != host_bindings(new):
         return False
-    if old.ports == new.ports:
+    if old.endpoint_spec == new.endpoint_spec:
         return True
     return (
         _list_host_ports(old) == _list_host_ports(new)

@@ -264,7 +264,6 @@ class Cleanliness:
         self._view = view
         self._service = service
         self._spec = view.spec(service)
-        self._limit = find_pending_limit(view, service)
         #: for each version, the result of `_compare_specs` against the current spec
         self._compared: dict[Version, tuple[bool, bool]] = {}
 
@@ -303,6 +302,10 @@ class Cleanliness:
         if node and is_crowded_out(self._view, self._service, task.slot, node):
             return awaits_move(self._view, self._service, task)
         return task.id in self._surplus
+
+    @cached_property
+    def _limit(self) -> int:
+        return find_pending_limit(self._view, self._service)
 
     @cached_property
     def _surplus(self) -> set[TaskID]:
