@@ -21,7 +21,7 @@ UNCHANGED = {
     "written in a certificate": """Certificate.expires_at Certificate.renew_at Demoted.until
         Removed.until Node.certificate_expires_at""",
     "in no record": """Event.time SessionMessage.begun_at NodeHealth.wall NetworkPart.created_at
-        FolderState.adopted_at""",
+        FolderState.adopted_at LogSubscription.resume_at LogPosition.at""",
 }
 
 
