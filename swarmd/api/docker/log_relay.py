@@ -15,7 +15,7 @@ from msgspec.structs import replace
 from swarmd.api import respond
 from swarmd.api.leader import RETRY_S
 from swarmd.api.message import Handler, Request, Response
-from swarmd.errors import SwarmError, UnavailableError, UnsupportedError
+from swarmd.errors import PreconditionError, SwarmError, UnavailableError
 from swarmd.model.ids import TaskID
 from swarmd.model.log_position import LogPosition, LogProgress
 from swarmd.model.spec import SECOND
@@ -119,7 +119,7 @@ class _Relay:
             return response
         if not isinstance(response.body, bytes):
             await response.body.aclose()
-        raise UnsupportedError(
+        raise PreconditionError(
             "the new leader's swarmd is too old to continue these logs: read again with --since"
         )
 

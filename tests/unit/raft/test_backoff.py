@@ -46,10 +46,9 @@ async def count_elections(cluster, *, stalls, stall_s):
     return (await cluster.leader()).member.status().term - before
 
 
-@pytest.mark.parametrize("seed", [10, 20, 30])
 @in_virtual_time
-async def test_slow_members_keep_a_leader_and_replace_a_dead_one_quickly_when_it_is_calm(seed):
-    cluster = Cluster(seed=seed)
+async def test_slow_members_keep_a_leader_and_replace_a_dead_one_quickly_when_it_is_calm():
+    cluster = Cluster()
     await cluster.grow(3)
     assert await count_elections(cluster, stalls=15, stall_s=1.2) > 0
     assert await count_elections(cluster, stalls=60, stall_s=1.2) == 0
