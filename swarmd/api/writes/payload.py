@@ -161,11 +161,12 @@ def _check_up_to_date(view: View, stored: Payload, version: int, new_revision: P
     return stored
 
 
-def remove(kind: Kind, reference: str, *, force: bool = False) -> Decide:
+def remove(kind: Kind, reference: str, *, force: bool = False, is_rollback: bool = False) -> Decide:
     """Return the write that removes all revisions of a secret or config, unless a service uses it.
 
-    It also stays while an unfinished update needs it.  A generated secret needs `force`, because
-    `docker stack rm` would delete its only copy.
+    It also stays while an unfinished update needs it, unless a stack's rollback has begun that update
+    in order to get rid of it.  A generated secret needs `force`, because `docker stack rm` would
+    delete its only copy.
     """
 
     def decide(view: View, _now: Timestamp) -> Sequence[Change]:
@@ -183,7 +184,8 @@ def remove(kind: Kind, reference: str, *, force: bool = False) -> Decide:
                 f"{kind} '{payload.spec.name}' is in use by the following {services}: "
                 f"{', '.join(users)}"
             )
-        _check_updates(view, kind, payload)
+        if not is_rollback:
+            _check_updates(view, kind, payload)
         if kind is Kind.SECRET and (why := why_needed(view, payload.spec.name)):
             raise InvalidArgumentError(why)
         if view.newest(payload).spec.generator and not force:

@@ -476,10 +476,9 @@ class RollbackDecision:
             elif isinstance(member.spec, PayloadSpec) and member.spec.generator:
                 continue  # a generated secret stays, because the volumes that may need it stay
             elif kind == Kind.CONFIG or (kind == Kind.SECRET and not self._keeps_secrets):
+                remove = decide_payload.remove(Kind(kind), member.id, is_rollback=True)
                 try:
-                    self._write.add(
-                        decide_payload.remove(Kind(kind), member.id)(self._view, self._write.now)
-                    )
+                    self._write.add(remove(self._view, self._write.now))
                 except InvalidArgumentError as error:
                     self.warnings.append(f"{error}, so it stays")
 
