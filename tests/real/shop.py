@@ -33,12 +33,10 @@ EXAMPLE = ROOT / "compose-examples" / "shop"
 _COMMAND_S = 300.0
 
 #: "crash": the web app ends at its start with a KeyError.  "migration": the migration fails.
-#: "orders": the web app is ready, but takes no order.
-#: "500": it answers all orders with that status.  "on demand": see `shop_switches`.
-#: "drop": the migration drops the orders.
-Fault = Literal["", "crash", "migration", "orders", "500", "on demand", "drop"]
-_APPS = {"500": "switches:fail_orders", "on demand": "switches:application"}
-_ENV = {"crash": ("env", "-u", "DATABASE_URL"), "orders": ("env", "DATABASE_URL=host=db user=typo")}
+#: "on demand": see `shop_switches`.
+Fault = Literal["", "crash", "migration", "on demand"]
+_APPS = {"on demand": "switches:application"}
+_ENV = {"crash": ("env", "-u", "DATABASE_URL")}
 
 
 @contextlib.contextmanager
@@ -100,9 +98,7 @@ class Shop:
         files = {f"/app/{file.relative_to(app)}": file.read_text() for file in sorted(sources)}
         table = "misspelt" if fault == "migration" else "orders"
         change = f'ALTER TABLE {table} ADD COLUMN "since_{version}" text;\n'
-        files[f"/app/migrations/002_{version}.sql"] = (
-            "DROP TABLE orders;" if fault == "drop" else change
-        )
+        files[f"/app/migrations/002_{version}.sql"] = change
         if fault in _APPS:
             files["/app/switches.py"] = Path(__file__).with_name("shop_switches.py").read_text()
         image = bases.python().derived(
@@ -121,10 +117,6 @@ class Shop:
         )
         with contextlib.closing(connection), outside(self.swarm) as thread:
             thread.submit(oci.push, image, name, connection, f"{USER}:{PASSWORD}").result()
-
-    def set_banner(self, text: str) -> None:
-        """Edit the config; the next deployment takes it."""
-        (self.files / "settings.toml").write_text(f'banner = "{text}"\n')
 
     # -- what its operators do
 
