@@ -179,7 +179,7 @@ def test_no_risk_to_data_needs_verbose(screen: Screen) -> None:
     assert list_risks(text) == [re.sub(r"shop_(db|proxy|cache)\b", r"\1", r) for r in verbose]
     for risk in (
         "no service mounts volume shop_rows of db any more",
-        "no service mounts volume shop_at.cache.data of cache any more",
+        "./export takes the place of volume shop_at.cache.data",
         "The host will not share its files in ./export",
         "db starts empty at /var/lib/postgresql/data",
     ):
