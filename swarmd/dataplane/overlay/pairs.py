@@ -123,7 +123,10 @@ def build_tables(pairs: Pairs, plane: DataPlane, vnis: Iterable[int], mtu: int) 
             f"ip daddr {inner_address} {vxlan} udp checksum set 0 accept",
             f'ip daddr {inner_address} iifname "{TUNNEL}" drop',
         ]
+    icmp = "icmp" if ip == "ip" else "ipv6-icmp"
     leaving = (
+        # An ICMP error quotes the decrypted packet, as after a lost fragment, and takes the plain way.
+        f'{ip} saddr {inner_address} meta l4proto {icmp} oifname != "{TUNNEL}" oifname != "lo" drop',
         f'{vxlan} oifname != "{TUNNEL}" meta mark {TO_TUNNEL:#x} drop',
         f'{vxlan} oifname != "{TUNNEL}" {ip} daddr != @plain goto refuse',
     )

@@ -29,6 +29,9 @@ PAGE = f"{SECRET}\n" * 3000
 CLOSED = """table inet closed {
     chain input { type filter hook input priority 0; udp dport 51820 drop; }
 }"""
+LOSES_FRAGMENTS = """table ip lossy {
+    chain prerouting { type filter hook prerouting priority -500; ip frag-off & 0x1fff != 0 drop; }
+}"""
 
 
 @pytest.fixture(scope="module")
@@ -104,6 +107,18 @@ class Site:
             self.run(number, f"ping -c 1 -W 5 -s {size} tasks.web{other}")
 
 
+def lose_a_fragment(site, number, other):
+    """The other host gives up the rest of the packet, and would quote it in an ICMP error."""
+    on_other = partial(site.swarm.lab.run, site.swarm.host(other))
+    on_other(["sysctl", "net.ipv4.ipfrag_time=1"])
+    on_other(["nft", "-f", "-"], text=LOSES_FRAGMENTS)
+    site.run(number, f"ping -c 1 -W 1 -s 9000 tasks.web{other} || true")
+    site.swarm.eventually(
+        "it gives up", lambda: on_other(["nstat", "-asz", "IpReasmTimeout"]).split()[-2] != "0"
+    )
+    on_other(["nft", "delete", "table", "ip", "lossy"])
+
+
 def count_fragments(swarm, number):
     """Those that a host has made, which a tap does not see inside the tunnel."""
     return int(swarm.lab.run(swarm.host(number), ["nstat", "-asz", "IpFragCreates"]).split()[-2])
@@ -122,6 +137,7 @@ def test_nothing_between_them_is_readable_or_can_be_forged(swarm):
         assert [count_fragments(swarm, number) for number in swarm.numbers] == [0, 0, 0]
         site.check_long_packets(1, 2)
         assert count_fragments(swarm, 1)
+        lose_a_fragment(site, 1, 2)
         assert "encrypt" not in read_status(swarm)
         with pytest.raises(DockerError, match="51820/udp cannot be published"):
             swarm.docker(1, "service", "update", "-d", "--publish-add=51820:1/udp", "web1")

@@ -26,7 +26,9 @@ while tap in select.select([tap, sys.stdin], [], [])[0]:
     if is_ipv4 and client in (frame[26:30], frame[30:34]):
         continue
     ports = (frame[34:36], frame[36:38]) if is_ipv4 else (frame[54:56], frame[56:58])
-    counts["readable"] += secret in frame
+    is_icmp_error = is_ipv4 and frame[23] == 1 and frame[34] in (3, 11)
+    quotes_vxlan = is_icmp_error and frame[64:66] == (4789).to_bytes(2, "big")
+    counts["readable"] += secret in frame or quotes_vxlan
     counts["vxlan"] += (4789).to_bytes(2, "big") == ports[1]
     counts["tunnel"] += port.to_bytes(2, "big") in ports
     counts["fragments"] += is_ipv4 and bool(frame[20] & 0x20)
