@@ -41,7 +41,10 @@ def serve_by_https(blog: Blog) -> None:
     database = blog.swarm.running("blog_db")
     blog.write_file("compose.override.yaml", "Serve it by HTTPS")
     blog.follow("Serve it by HTTPS")
-    assert blog.request("/", "--write-out", "%{redirect_url}") == "https://blog.test/"
+    blog.swarm.eventually(  # No task is replaced, so `up` may end before the proxy has started.
+        "the proxy has taken the port",
+        lambda: blog.request("/", "--write-out", "%{redirect_url}") == "https://blog.test/",
+    )
     blog.switch_to_https()
     assert blog.swarm.running("blog_db") == database
 

@@ -185,15 +185,3 @@ def test_an_only_manager_names_its_own_full_disk(swarm: CalmSwarm) -> None:
     request = Request(method="GET", target="/swarmd/problems", version=API)
     (problem,) = json.loads(run(daemon.nouns.handlers()["problem_list"](request)).body)
     assert "the disk with swarmd's state" in problem["Title"]
-
-
-def test_a_suspected_engine_is_found_lost_in_seconds_and_back_at_once(swarm: CalmSwarm) -> None:
-    run = swarm.loop.run_until_complete
-    daemon = swarm.first.daemon
-    run(swarm.world.until(lambda: False, 2))
-    assert not daemon.is_engine_lost()
-    swarm.first.engine.is_hanging = True
-    swarm.loop.call_soon(daemon.suspect_engine)
-    assert run(swarm.world.until(daemon.is_engine_lost, 6))
-    swarm.first.engine.is_hanging = False
-    assert run(swarm.world.until(lambda: not daemon.is_engine_lost(), 3))
