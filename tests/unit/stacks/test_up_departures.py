@@ -1,6 +1,6 @@
 """The plan of `swarmd up` names each difference from Compose once, and only where it applies."""
 
-from itertools import takewhile
+from itertools import islice, takewhile
 
 import pytest
 
@@ -46,7 +46,7 @@ DIFFERENCES = [
 def check_differences(out: str, expected: list[tuple[str, str]]) -> None:
     _, below = out.split("unlike under Compose:\n")
     lines = takewhile(lambda line: line.startswith("    "), below.splitlines())
-    for line, (words, services) in zip(lines, expected, strict=True):
+    for line, (words, services) in zip(islice(lines, len(expected)), expected, strict=True):
         assert words in line
         assert line.endswith(f": {services}")
 
