@@ -1,9 +1,8 @@
 """Differences between engines that affect how networks are created."""
 
-import re
-
 import msgspec
 
+from swarmd.lib.releases import parse_release
 from swarmd.ports import EngineInfo
 
 #: The half-open ranges of versions that ask no name server for containers which are only in
@@ -12,7 +11,6 @@ _SILENT_VERSIONS = (((23, 0, 11), (24, 0, 0)), ((25, 0, 5), (26, 1, 3)))
 #: The first version with a rule per endpoint (moby libnetwork/drivers/bridge,
 #: `filterDirectAccess`).
 _ENDPOINT_RULES_SINCE = (28, 2, 0)
-_VERSION = re.compile(r"(\d+)\.(\d+)\.(\d+)")
 
 
 class Quirks(msgspec.Struct, frozen=True, kw_only=True):
@@ -34,8 +32,7 @@ COMMON = Quirks()
 
 def quirks_of(info: EngineInfo) -> Quirks:
     """Return an engine's quirks, given the version and firewall backend that it reports."""
-    match = _VERSION.match(info.engine_version)
-    version = tuple(map(int, match.groups())) if match else ()
+    version = parse_release(info.engine_version)
     return Quirks(
         has_nftables=info.has_nftables,
         is_silent=any(first <= version < end for first, end in _SILENT_VERSIONS),

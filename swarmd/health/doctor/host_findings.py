@@ -15,6 +15,7 @@ from swarmd.defaults import NODE_PORT, VXLAN_PORT
 from swarmd.health.doctor.facts import Finding, HostFacts, Limit, Limits, Severity
 from swarmd.health.doctor.firewall import VRRP, closed, closed_by_firewalld, drops_outgoing
 from swarmd.health.state_disks import advise_measuring
+from swarmd.lib.releases import is_older
 from swarmd.model.faults import FaultKind, fault_key
 from swarmd.model.networking.devices import (
     BRIDGE_PREFIX,
@@ -122,8 +123,7 @@ def _check_engine(facts: HostFacts) -> Iterator[Finding]:
             f"The Docker Engine does not answer: {facts.engine_error}.", "systemctl start docker"
         )
         return
-    numbers = [int(part) for part in engine.engine_version.split(".")[:2] if part.isdecimal()]
-    if len(numbers) == len(OLDEST_ENGINE) and tuple(numbers) < OLDEST_ENGINE:
+    if is_older(engine.engine_version, OLDEST_ENGINE):
         yield _problem(
             f"The Docker Engine is {engine.engine_version}: swarmd needs 20.10 or newer.",
             "apt-get install docker.io",

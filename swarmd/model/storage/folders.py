@@ -11,6 +11,7 @@ from collections.abc import Collection
 from typing import TYPE_CHECKING
 
 from swarmd.errors import InvalidArgumentError
+from swarmd.lib.releases import is_older
 
 if TYPE_CHECKING:  # `stack deploy` imports this module, and starts faster without msgspec
     from swarmd.model.spec import Mount
@@ -76,8 +77,7 @@ def is_store(name: str) -> bool:
 
 def lacks_subpaths(engine_version: str) -> bool:
     """Whether an engine is known to be too old to mount a subpath."""
-    major = engine_version.partition(".")[0]
-    return major.isdecimal() and int(major) < SUBPATH_ENGINE
+    return is_older(engine_version, (SUBPATH_ENGINE,))
 
 
 def check_import_target(service: str, target: str, volume: str, subpath: str) -> None:

@@ -27,6 +27,7 @@ from swarmd.cli.commands.swarm_mode._refusals import DockerHost
 from swarmd.cli.commands.swarm_mode._slots import Inventory, Lists, PlacedService, Slot
 from swarmd.client.http import Json
 from swarmd.lib.advice import Advice, NextStep, chain_steps
+from swarmd.lib.releases import is_older
 from swarmd.model.names import NAMESPACE_LABEL, short_image
 from swarmd.model.node_steps import (
     advise_demoting,
@@ -46,6 +47,8 @@ from swarmd.ports import Timestamp
 
 #: Docker renews a certificate long before it expires, but needs a moment for that after its return.
 _CERTIFICATE_MARGIN_S = 600
+#: The first engine whose swarm runs with the firewall backend nftables.
+_NFTABLES_SINCE = (29, 10)
 
 
 @dataclass(frozen=True)
@@ -128,13 +131,20 @@ def check_host(node: FormerNode, host: DockerHost) -> Iterator[str]:
         yield f"{node.login} has lost {node.engine_root}/swarm.set-aside: put it back."
     if node.address not in ("", host.address):
         yield f"Docker's swarm knows {node.hostname} as {node.address}: give it that address again."
-    firewall = (host.info.get("FirewallBackend") or {}).get("Driver", "")
-    if host.info.get("LiveRestoreEnabled") or firewall.startswith("nftables"):
-        setting = "live-restore" if host.info.get("LiveRestoreEnabled") else "firewall-backend"
+    if setting := _find_incompatible_setting(host.info):
         yield (
             f"Docker's swarm does not start with {setting}: remove that from /etc/docker/daemon.json "
             f"on {node.login}, and restart its engine."
         )
+
+
+def _find_incompatible_setting(info: Json) -> str:
+    if info.get("LiveRestoreEnabled"):
+        return "live-restore"
+    firewall = (info.get("FirewallBackend") or {}).get("Driver", "")
+    if firewall.startswith("nftables") and is_older(info["ServerVersion"], _NFTABLES_SINCE):
+        return "firewall-backend, before Engine 29.10"
+    return ""
 
 
 def _advise_removal(name: str, purpose: str, change: str) -> NextStep:

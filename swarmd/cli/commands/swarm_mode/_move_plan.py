@@ -74,6 +74,8 @@ class MovePlan:
     #: The description of the plan for the user.
     lines: Sequence[str]
     refusals: Sequence[str]
+    #: The name of the overlay network that has each VXLAN id.
+    names_by_vni: Mapping[int, str]
 
     @property
     def is_locked(self) -> bool:
@@ -120,7 +122,7 @@ def plan_move(swarm: Json, lists: Lists, hosts: Sequence[DockerHost], now: Times
             f"until {format_date(record.expires_at)}, when its certificates expire."
         ),
     ]
-    return MovePlan(settings, arrival, record, lines, refusals)
+    return MovePlan(settings, arrival, record, lines, refusals, rehearsal.name_vnis())
 
 
 def describe_outage(record: Record) -> str:
@@ -343,6 +345,11 @@ class _Rehearsal:
                 if arriving.spec["IPAM"]["Config"][0]["Subnet"] not in subnets:
                     names.append(network.spec.name)
         return names
+
+    def name_vnis(self) -> dict[int, str]:
+        """Return the name of the network that has each VXLAN id."""
+        networks = self._write.view.networks().values()
+        return {vni: network.spec.name for network in networks for vni in network.vnis}
 
     def describe_pins(self) -> Iterator[str]:
         """Name the constraints because of which a service with data could get no mirror."""

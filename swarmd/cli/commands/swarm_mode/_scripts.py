@@ -6,7 +6,7 @@ root, and can be repeated.  Docker's swarm is "set aside" by renaming its state 
 """
 
 import shlex
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 from swarmd.cli.commands.swarm_mode._record import (
     FILE,
@@ -78,9 +78,10 @@ _NAME_VOLUME = """name_volume() {
 """
 #: Removes what a stopped engine leaves in the kernel: its overlays, whose VXLAN ids the new swarm
 #: needs, and its rules for published ports and IPsec, which would take or drop swarmd's packets.
-#: 13681891 is Docker's IPsec reqid.
+#: The overlays are in a folder of their own from Engine 29.10 on.  13681891 is Docker's IPsec reqid.
 _CLEAR_KERNEL = r"""
-for namespace in /var/run/docker/netns/[0-9]*-* /var/run/docker/netns/lb_* /var/run/docker/netns/ingress_sbox; do
+netns=/var/run/docker/netns
+for namespace in $netns/overlay/* $netns/[0-9]*-* $netns/lb_* $netns/ingress_sbox; do
   [ -e "$namespace" ] || continue
   for link in $(nsenter --net="$namespace" ip -o link show type vxlan 2>/dev/null | awk -F'[:@ ]+' '{print $2}'); do
     nsenter --net="$namespace" ip link del "$link"
@@ -210,6 +211,24 @@ swarm_id={shlex.quote(record.swarm_id)}
 [ -e "$root/swarm.set-aside" ] || {{ mv -T "$root/swarm" "$root/swarm.set-aside"; sync "$root"; }}
 {_CLEAR_KERNEL}{_FORGET_HOMES}{_START_ENGINE}{_REMOVE_TASKS}
 {_delete_emptied_volumes(shutdown)}{_start_standalone(shutdown)}"""
+
+
+def try_overlays(record: Record, node: FormerNode, names_by_vni: Mapping[int, str]) -> str:
+    """Create and delete an interface with the VXLAN id of each network.  Fail if that is refused.
+
+    The kernel also counts the ids in other namespaces, which no listing shows.
+    """
+    local = f" local {shlex.quote(node.data_path)}" if node.data_path else ""
+    trials = (shlex.join(("try_overlay", str(vni), name)) for vni, name in names_by_vni.items())
+    return f"""{_HEAD}try_overlay() {{
+  ip link add swarmd-trial type vxlan id "$1" dstport {record.data_path_port:d}{local} || {{
+    echo "Network $2 cannot get its VXLAN id $1 here. A reboot frees the ids that an engine has left behind." >&2
+    exit 1
+  }}
+  ip link del swarmd-trial
+}}
+ip link del swarmd-trial 2>/dev/null || true
+""" + "\n".join(trials)
 
 
 def show_swarm_to_others(shutdown: Shutdown) -> str:

@@ -277,6 +277,7 @@ def _move(site: Site, shown_survey: _Survey) -> None:
     site.advance(Stage.STOPPING)
     _docker.set_aside(site)
     site.advance(Stage.FORMING)
+    site.run(lambda node, _shutdown: _scripts.try_overlays(site.record, node, plan.names_by_vni))
     _swarmd.form(site, plan, hosts, secrets)
 
 

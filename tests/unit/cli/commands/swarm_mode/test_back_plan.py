@@ -110,7 +110,10 @@ def test_a_worker_that_is_gone_takes_no_part(swarm, record):
 
 HOSTS = {
     "with live-restore": {"LiveRestoreEnabled": True},
-    "with firewall-backend": {"FirewallBackend": {"Driver": "nftables+firewalld"}},
+    "with firewall-backend": {
+        "FirewallBackend": {"Driver": "nftables+firewalld"},
+        "ServerVersion": "29.9.1",
+    },
     "knows h1 as 192.0.2.1:": {"Swarm": {"NodeID": make_id("h1"), "NodeAddr": "192.0.2.9"}},
     "run `swarmd front on`": {"Swarm": {}},
 }
@@ -123,6 +126,13 @@ def test_dockers_swarm_would_not_start_on_a_changed_host(swarm, record, words, i
     swarm.facts["h1"]["info"] |= info
     (refusal,) = check_host(record.nodes[0], swarm.list_hosts()[0])
     assert words in refusal
+
+
+def test_a_current_engine_may_keep_nftables(swarm, record):
+    swarm.facts["h1"]["has_set_aside_swarm"] = True
+    info = {"FirewallBackend": {"Driver": "nftables"}, "ServerVersion": "29.10.0-rc.1"}
+    swarm.facts["h1"]["info"] |= info
+    assert list(check_host(record.nodes[0], swarm.list_hosts()[0])) == []
 
 
 # ---- data
