@@ -108,6 +108,8 @@ class Start(_Tagged, frozen=True, kw_only=True):
     #: the volumes with uploaded versions of folders (see `folders.store`) that the task must not
     #: read.  It mounts an empty directory in place of each
     hidden_stores: tuple[str, ...] = ()
+    #: the task, if its container's /etc/hosts has to be written first (`wire.hosts_file`)
+    hosts_of: Task | None = None
 
 
 class PrepareHook(_Tagged, frozen=True, kw_only=True):
@@ -205,6 +207,8 @@ class Created(_Tagged, frozen=True, kw_only=True):
     lost_image: str = ""
     #: the engine's warnings, such as that it has discarded a limit
     warnings: tuple[str, ...] = ()
+    #: see `Container.has_hosts_file`
+    has_hosts_file: bool = False
 
 
 class Inspected(_Tagged, frozen=True, kw_only=True):

@@ -64,8 +64,9 @@ from swarmd.model.storage.written import (
 )
 from swarmd.model.task import Task
 from swarmd.ports import Engine, Seconds
-from swarmd.wire.container import ContainerHost, ContainerRequest, container_request
+from swarmd.wire.container import ContainerHost, ContainerRequest, container_request, hosts_text
 from swarmd.wire.container_options import exec_request
+from swarmd.wire.hosts_file import uses_host_gateway
 from swarmd.wire.task_networks import TaskNetworks
 from swarmd.wire.templates import without_values
 from swarmd.wire.volumes import volume_conflict
@@ -266,6 +267,12 @@ class Executor:
         obstacle = await self._check_writers(action) or await self._check_stamps(action)
         if obstacle:
             return obstacle
+        if action.hosts_of and spec:
+            if (host := self._get_host()) is None:
+                return _HOST_UNKNOWN
+            gateways = await self._engine.list_host_gateways() if uses_host_gateway(spec) else ()
+            text = hosts_text(action.hosts_of, spec, host, container_id, gateways)
+            await self._files.write_hosts(task_id, text)
         if self._before_start:
             await self._before_start(container_id)
         async with self._guard_start(container_id):
@@ -283,7 +290,10 @@ class Executor:
         engine = self._engine
         match action:
             case Inspect(reference=reference):
-                return Inspected(container=await engine.inspect_container(reference))
+                container = await engine.inspect_container(reference)
+                if container and container.has_hosts_file and container.status == "exited":
+                    await self._files.replace_lost_hosts(TaskID(order.key))
+                return Inspected(container=container)
             case Start():
                 return await self._start(action, TaskID(order.key), order.spec)
             case Signal(container_id=container_id, signal=signal):
@@ -405,6 +415,7 @@ class Executor:
             action.networks,
             image=image or action.image,
             files_at=action.files_at,
+            hosts_at=self._files.locate_hosts(action.task.id),
             secrets=await self._files.for_variables(action.task, action.spec),
         )
         for mount in request.volumes:
@@ -419,6 +430,8 @@ class Executor:
             operation = volume and volume.labels.get(OPERATION_LABEL)
             if operation and operation != action.spec.labels.get(OPERATION_LABEL):
                 raise PreconditionError(describe_incoming_mount(name))
+        if request.has_hosts_file:
+            await self._files.write_hosts(action.task.id, "")
         warnings = list(request.warnings)
         # Create the task's node-local networks, and keep them until the container exists.
         async with self._networks.local.standing(request.node_local):
@@ -427,6 +440,7 @@ class Executor:
             container_id=container_id,
             lost_image="" if image else action.local_image,
             warnings=tuple(warnings),
+            has_hosts_file=request.has_hosts_file,
         )
 
     async def _select_image_volumes(self, task: Task, spec: ServiceSpec, reference: str) -> Task:

@@ -3,6 +3,8 @@
 Each task with secrets or configs has its own folder while its container exists.  The folder's
 content never changes, because a secret's data and a task's references are immutable.  So a
 restarted daemon reuses the folder without asking a manager.
+
+A task whose /etc/hosts swarmd writes (`wire.hosts_file`) has a second folder for that file.
 """
 
 import logging
@@ -30,6 +32,7 @@ from swarmd.model.spec import ContainerSpec, ServiceSpec
 from swarmd.model.task import Task
 from swarmd.ports import Engine, EngineInfo, MemoryFile, MemoryFiles
 from swarmd.wire.container import ContainerHost, template_fields
+from swarmd.wire.hosts_file import FILE_NAME, get_folder_owner, name_hosts_folder
 from swarmd.wire.payload_files import PayloadFile, contents, payload_files
 
 log = logging.getLogger(__name__)
@@ -42,7 +45,7 @@ ROOTLESS = (
     "for containers: run dockerd as root on this node, or keep such services off it by a constraint"
 )
 UNSEEN = (
-    "the engine does not see the secrets and configs that swarmd keeps for containers in {}: run "
+    "the engine does not see the files that swarmd keeps for containers in {}: run "
     "swarmd and dockerd on one host, neither in a container nor with a mount namespace of its own"
 )
 
@@ -86,6 +89,38 @@ class TaskFiles:
             ]
             await self._memory.write(task.id, files, uid=uid, gid=gid)
         return self._memory.path(task.id)
+
+    def locate_hosts(self, task_id: TaskID) -> str:
+        """Return the path of the folder into which `write_hosts` writes."""
+        return self._memory.path(name_hosts_folder(task_id))
+
+    async def write_hosts(self, task_id: TaskID, text: str) -> None:
+        """Write the /etc/hosts of a container that has not started.  Raises SwarmError."""
+        info = self._get_engine_info()
+        assert info is not None, "the host's facts exist only once the engine has answered"
+        uid, gid = container_root(info)
+        file = MemoryFile(name=FILE_NAME, data=text.encode(), uid=uid, gid=gid, mode=0o644)
+        try:
+            await self._memory.write(name_hosts_folder(task_id), [file], uid=uid, gid=gid)
+        except OSError as error:
+            raise PreconditionError(
+                f"this node cannot keep the task's /etc/hosts in memory: {error}; swarmd needs "
+                "free memory and the privilege to mount"
+            ) from error
+
+    async def replace_lost_hosts(self, task_id: TaskID) -> None:
+        """Give an ended container an empty /etc/hosts, if a reboot has taken its own.
+
+        The engine copies nothing out of a container that lacks the source of a mount.
+        """
+        try:
+            if not await self._memory.has(name_hosts_folder(task_id)):
+                await self.write_hosts(task_id, "")
+        except (OSError, PreconditionError) as error:
+            log.warning(
+                "`docker cp` will fail for an ended task",
+                extra={"task": task_id, "reason": str(error)},
+            )
 
     async def assign_private_secrets(
         self, engine: Engine, task_id: TaskID, spec: ServiceSpec, container_id: str
@@ -155,19 +190,21 @@ class TaskFiles:
 
     async def explained(self, task: Task, refusal: EngineError) -> EngineError:
         """Return a clearer error if the engine did not find the task's files, or else `refusal`."""
-        folder = self._memory.path(task.id)
-        if f"does not exist: {folder}" not in refusal.message:
-            return refusal
-        if not await self._memory.has(task.id):
-            return EngineError(0, f"{folder} was removed")  # it will be fetched again
-        return EngineError(refusal.status, UNSEEN.format(folder))
+        for name in (name_hosts_folder(task.id), task.id):  # The second begins the first.
+            folder = self._memory.path(name)
+            if f"does not exist: {folder}" not in refusal.message:
+                continue
+            if not await self._memory.has(name):
+                return EngineError(0, f"{folder} was removed")  # it will be written again
+            return EngineError(refusal.status, UNSEEN.format(folder))
+        return refusal
 
     async def sweep(self, is_needed: Callable[[TaskID], bool]) -> None:
         """Remove the folders that no task needs any more.  Raises OSError."""
         for folder in await self._memory.list():
-            if not is_needed(TaskID(folder)):
+            if not is_needed(get_folder_owner(folder)):
                 await self._memory.remove(folder)
-                log.debug("removed a task's secrets and configs", extra={"task": folder})
+                log.debug("removed a task's files", extra={"task": folder})
 
 
 async def read_secrets(memory: MemoryFiles, task_id: TaskID, spec: ServiceSpec) -> dict[str, bytes]:

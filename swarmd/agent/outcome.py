@@ -76,9 +76,9 @@ def after(local: Local, action: Action, outcome: Outcome, *, now: Timestamp, rul
             changes = {"networks": networks}
         case FilesReady(files_at=files_at):
             changes = {"files_at": files_at}
-        case Created(container_id=container_id, lost_image=lost_image):
+        case Created(lost_image=lost_image):
             local = with_memory(local, warnings=outcome.warnings)
-            changes = _changes_after_create(local, container_id)
+            changes = _changes_after_create(local, outcome)
             changes["lost_image"] = lost_image or local.lost_image
         case Inspected(container=container):
             changes = _changes_after_inspect(local, container, rules)
@@ -123,14 +123,20 @@ def _changes_after_pull(local: Local, pulled: Pulled) -> dict[str, object]:
     return {"image": image, "pull_error": pulled.error}
 
 
-def _changes_after_create(local: Local, container_id: str) -> dict[str, object]:
+def _changes_after_create(local: Local, created: Created) -> dict[str, object]:
     # Infer the state from the engine's response; an inspection would cost a call per task.
-    container = Container(id=container_id, name="", labels={}, status="created")
+    container = Container(
+        id=created.container_id,
+        name="",
+        labels={},
+        status="created",
+        has_hosts_file=created.has_hosts_file,
+    )
     spec = local.spec.task_template.container_spec
     if spec is not None and spec.stop_signal:
         container = msgspec.structs.replace(container, stop_signal=spec.stop_signal)
     return {
-        "memory": _update_memory(local, container_id=container_id),
+        "memory": _update_memory(local, container_id=container.id),
         "sighting": Sighting(container=container),
         "conflict": "",
         "is_doubtful": False,

@@ -343,6 +343,7 @@ def _start(local: Local, container: Container) -> Step:
         folders=folders,
         copies=local.task.copies,
         hidden_stores=tuple(list_hidden_stores(local.spec.mounts)),
+        hosts_of=local.task if container.has_hosts_file else None,
     )
     return _step(local, start)
 

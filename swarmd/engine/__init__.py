@@ -23,7 +23,8 @@ _layers             moves a container's own files to its successor
 compose             reads what Docker Compose has created
 _installed          reads the written files and the image of a container of Docker Compose
 bridges             tells which networks an overlay can extend
-log_settings        reads the engine's own settings for logs
+log_settings        reads the engine's own settings, and what they say of logs
+_host_gateway       finds the addresses of `host-gateway` (pure)
 registries          verifies logins, and runs credential programs
 tags                asks a registry for a digest
 """

@@ -26,6 +26,7 @@ import msgspec
 
 from swarmd.engine import (
     _container_files,
+    _host_gateway,
     _image_holders,
     _installed,
     _layers,
@@ -39,7 +40,7 @@ from swarmd.engine._volume_holder import VolumeHolder
 from swarmd.engine.archive import DIGEST
 from swarmd.engine.calls import CALL_S, NO_QUERY, EngineCalls, Query
 from swarmd.engine.content import containerd_dir, read_manifests
-from swarmd.engine.log_settings import measure_logs, sets_no_size
+from swarmd.engine.log_settings import measure_logs, read_settings, sets_no_size
 from swarmd.engine.streams import Lines, LogSplitter
 from swarmd.engine.version import ApiVersion
 from swarmd.errors import EngineError
@@ -488,6 +489,13 @@ class DockerEngine:
     async def inspect_network(self, reference: str) -> bytes | None:
         """Return the JSON of any engine network, by id or name, or None if it does not exist."""
         return await self._inspect(f"/networks/{_quote(reference)}", bytes)
+
+    async def list_host_gateways(self) -> Sequence[str]:
+        """See `Engine.list_host_gateways`."""
+        settings = await read_settings(self._socket_path)
+        if settings and (configured := _host_gateway.list_configured(settings)):
+            return configured
+        return await self._inspect("/networks/bridge", _host_gateway.list_gateways) or ()
 
     async def create_network(self, body: bytes) -> str:
         """Create a network and return its id.

@@ -1,7 +1,7 @@
 """Finds out whether the engine's operator has limited the size of logs.
 
 Docker's API names the default log driver, but not its options.  So this reads the engine's flags
-and its file of settings, as the engine's process sees them.
+and its file of settings, as the engine's process sees them.  `read_settings` offers them to others.
 """
 
 import asyncio
@@ -11,6 +11,7 @@ import socket
 import struct
 from collections.abc import Iterator
 from pathlib import Path
+from typing import NamedTuple
 
 _PID_FILE = Path("/run/docker.pid")
 _PROCESSES = Path("/proc")
@@ -19,12 +20,27 @@ _CONFIG_FLAG = re.compile(r"\0--config-file[=\0]([^\0]+)")
 _CREDENTIALS = struct.Struct("3i")
 
 
+class EngineSettings(NamedTuple):
+    """How the engine was started."""
+
+    #: its command line, with a zero after each word
+    flags: str
+    #: the text of its `daemon.json`; empty if it has none
+    config: str
+
+
 async def sets_no_size(socket_path: str) -> bool:
     """Whether the engine's settings were found, and have no `max-size`."""
-    return await asyncio.to_thread(_sets_no_size, socket_path)
+    settings = await read_settings(socket_path)
+    return settings is not None and "max-size" not in settings.flags + settings.config
 
 
-def _sets_no_size(socket_path: str) -> bool:
+async def read_settings(socket_path: str) -> EngineSettings | None:
+    """Return the settings of the engine at this socket, or None if its process is not found."""
+    return await asyncio.to_thread(_read_settings, socket_path)
+
+
+def _read_settings(socket_path: str) -> EngineSettings | None:
     for pid in _list_candidate_pids(socket_path):
         process = _PROCESSES / str(pid)
         with contextlib.suppress(OSError):
@@ -38,8 +54,8 @@ def _sets_no_size(socket_path: str) -> bool:
             config = ""
             with contextlib.suppress(FileNotFoundError):
                 config = (base / path.lstrip("/")).read_text(errors="replace")
-            return "max-size" not in flags + config
-    return False
+            return EngineSettings(flags, config)
+    return None
 
 
 def _list_candidate_pids(socket_path: str) -> Iterator[int]:

@@ -21,6 +21,7 @@ from swarmd.ports import (
     Timestamp,
 )
 from swarmd.ports.engine import ContainerMount, EngineImage, Exec, Program
+from swarmd.wire.hosts_file import is_hosts_file
 from swarmd.wire.times import parse_rfc3339
 
 S = TypeVar("S")
@@ -309,7 +310,9 @@ def container(data: bytes) -> Container:
             ContainerMount(target=mount.destination, path=mount.source, volume=mount.name)
             for mount in inspected.mounts or ()
             if mount.is_writable and mount.type in ("bind", "volume")
+            if not is_hosts_file(mount.source)
         ),
+        has_hosts_file=any(is_hosts_file(mount.source) for mount in inspected.mounts or ()),
         started_at=timestamp(state.started_at),
         finished_at=timestamp(state.finished_at),
         image=inspected.config.image,

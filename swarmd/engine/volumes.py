@@ -15,6 +15,7 @@ from swarmd.model.storage.writers import COMPOSE_PROJECT_LABEL, COMPOSE_SERVICE_
 from swarmd.ports import Volume
 from swarmd.ports.engine import Writer
 from swarmd.wire.container import CLUSTER_LABEL
+from swarmd.wire.hosts_file import is_hosts_file
 
 #: The label of a *holder*: a container that keeps prunes from deleting the volumes that it has.
 HOLDER_LABEL = "swarmd.keeps"
@@ -177,6 +178,7 @@ def parse_writers(containers: bytes, cluster_id: str) -> Iterator[Writer]:
             mount
             for mount in container.mounts or ()
             if mount.is_writable and (mount.name or mount.source)
+            if not is_hosts_file(mount.source)
         ]
         has_ended = not is_running and container.state != "created"
         is_sidecar = labels.get(SIDECAR_LABEL) == "yes"

@@ -78,6 +78,8 @@ class Container(msgspec.Struct, frozen=True, kw_only=True):
     ports: tuple[tuple[str, int, int], ...] = ()
     #: the volumes and the host's folders that it can write to
     mounts: tuple[ContainerMount, ...] = ()
+    #: whether swarmd writes its /etc/hosts (`wire.hosts_file`).  That file is not among `mounts`
+    has_hosts_file: bool = False
 
 
 class Program(msgspec.Struct, frozen=True, kw_only=True):
@@ -503,6 +505,10 @@ class Engine(Protocol):
 
     async def inspect_network(self, reference: str) -> bytes | None:
         """Return Docker's JSON of any network, not only swarmd's, or None if there is none."""
+        ...
+
+    async def list_host_gateways(self) -> Sequence[str]:
+        """Return the addresses for which `host-gateway` stands in a container's extra hosts."""
         ...
 
     async def create_network(self, body: bytes) -> str: ...

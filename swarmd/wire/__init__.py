@@ -26,6 +26,7 @@ Requests to the engine:
     container           creates a task's container
     container_body      the structs of that request
     container_names     its host name and /etc/hosts under `swarmd up`
+    hosts_file          its /etc/hosts otherwise, if it is in several networks
     container_networks  its networks and name servers
     container_interfaces  the names and driver options of its interfaces
     container_options   devices, privileges, shared networks and volumes

@@ -74,6 +74,7 @@ from swarmd.wire.container_networks import (
     with_loose_filter,
 )
 from swarmd.wire.container_options import with_options, with_swarm_socket, with_task_api
+from swarmd.wire.hosts_file import format_hosts_file, mount_hosts_file, needs_hosts_file
 from swarmd.wire.mounts import check_known, hide_stores
 from swarmd.wire.node_local import NodeLocal, node_local
 from swarmd.wire.payload_files import payload_mounts
@@ -93,6 +94,8 @@ _NO_HEALTHCHECK = Healthcheck(test=("NONE",))
 ROTATED = LogConfig("json-file", {"max-size": "10m", "max-file": "3"})
 #: The longest hostname that Linux accepts (HOST_NAME_MAX).
 MOST_HOSTNAME_BYTES = 64
+#: The engine's default host name is so many digits of the container's id.
+_SHORT_ID_DIGITS = 12
 
 
 #: Only older engines need `networks/connect`, so its requests leave out all newer fields.
@@ -134,6 +137,8 @@ class ContainerRequest(Record, frozen=True, kw_only=True):
     volume_names: tuple[str, ...] = ()
     #: about settings that the engine will ignore without a word
     warnings: tuple[str, ...] = ()
+    #: whether it mounts a file as /etc/hosts, which must exist by then; see `hosts_file`
+    has_hosts_file: bool = False
 
     def connects(self, container_id: str) -> tuple[tuple[str, bytes], ...]:
         """Return the network and body of each `networks/connect` that has to follow the create."""
@@ -153,12 +158,14 @@ def container_request(  # noqa: PLR0913 - all that a container depends on
     *,
     image: str = "",
     files_at: str = "",
+    hosts_at: str = "",
     secrets: Mapping[str, bytes] = MappingProxyType({}),
 ) -> ContainerRequest:
     """Return the requests that create a task's container.
 
     `image` overrides the spec's image, and `files_at` is the folder with the task's secrets and
-    configs.  `secrets` holds, by target, the secrets that variables and commands may name.
+    configs.  `hosts_at` is the folder for its /etc/hosts, should it need one of its own.  `secrets`
+    holds, by target, the secrets that variables and commands may name.
 
     Raises InvalidArgumentError, worded for the task's Err, if a template or a security profile
     cannot be read, the engine is too old for a mount, or the node does not allow the container.
@@ -182,9 +189,7 @@ def container_request(  # noqa: PLR0913 - all that a container depends on
     host_config = _cap_cpu_limit(host_config, place)
     if place.rotates_logs and host_config.log_config is None:
         host_config = msgspec.structs.replace(host_config, log_config=ROTATED)
-    hostname = _expand_hostname(container, expander)
-    if not hostname:
-        hostname = choose_hostname(task, spec, MOST_HOSTNAME_BYTES)
+    hostname = _decide_hostname(task, spec, expander)
     extra_hosts = add_own_names(host_config.extra_hosts, task, spec, hostname)
     host_config = msgspec.structs.replace(host_config, extra_hosts=extra_hosts)
     networking_config = None
@@ -219,6 +224,9 @@ def container_request(  # noqa: PLR0913 - all that a container depends on
         body = with_swarm_socket(body, spec, place.held_socket)
     if options_of(spec).api:
         body = with_task_api(body, place.api_folder)
+    has_hosts_file = needs_hosts_file(task, spec, body, len(joined))
+    if has_hosts_file:
+        body = _with_mount(body, mount_hosts_file(hosts_at, is_read_only=container.read_only))
     return ContainerRequest(
         name=task_name(task, spec.name),
         body=msgspec.json.encode(body),
@@ -233,7 +241,35 @@ def container_request(  # noqa: PLR0913 - all that a container depends on
             if mount["Type"] == "volume"
         ),
         warnings=list_ignored_options(spec, place.api_version),
+        has_hosts_file=has_hosts_file,
     )
+
+
+def _with_mount(body: CreateBody, mount: Mapping[str, object]) -> CreateBody:
+    config = msgspec.structs.replace(body.host_config, mounts=(*body.host_config.mounts, mount))
+    return msgspec.structs.replace(body, host_config=config)
+
+
+def hosts_text(
+    task: Task,
+    spec: ServiceSpec,
+    place: ContainerHost,
+    container_id: str,
+    host_gateways: Sequence[str],
+) -> str:
+    """Return the /etc/hosts of a container whose request had `has_hosts_file`."""
+    hostname = _decide_hostname(task, spec, Expander(template_fields(task, spec, place)))
+    extra_hosts = add_own_names(_extra_hosts(_container_spec(spec).hosts), task, spec, hostname)
+    full_name = hostname or container_id[:_SHORT_ID_DIGITS]
+    if domain := get_domain_name(spec):
+        full_name += f".{domain}"
+    return format_hosts_file(task, spec, full_name, extra_hosts, host_gateways)
+
+
+def _decide_hostname(task: Task, spec: ServiceSpec, expander: Expander) -> str:
+    """Return the container's host name, or "" to let the engine choose."""
+    wished = _expand_hostname(_container_spec(spec), expander)
+    return wished or choose_hostname(task, spec, MOST_HOSTNAME_BYTES)
 
 
 def check_templates(spec: ServiceSpec) -> None:

@@ -37,6 +37,7 @@ from swarmd.sim.fakes.engine_state import (
     volume_path,
 )
 from swarmd.wire.bridge import BRIDGE_OPTION
+from swarmd.wire.hosts_file import is_hosts_file
 
 
 class _NetworkBody(msgspec.Struct, rename="pascal"):
@@ -153,7 +154,7 @@ class SimEngine:
         writable = {
             mount.target: mount.source
             for mount in parsed.host_config.mounts
-            if mount.source and not mount.read_only
+            if mount.source and not (mount.read_only or is_hosts_file(mount.source))
         }
         networks = parsed.networking_config.endpoints_config or {}
         container = Container(
@@ -164,6 +165,7 @@ class SimEngine:
             image=parsed.image,
             image_id=state.image_ids.get(parsed.image, ""),
             mounts=tuple(starmap(_describe_mount, (writable | anonymous).items())),
+            has_hosts_file=any(map(is_hosts_file, sources)),
             addresses={
                 name: endpoint.ipam.ipv4 if endpoint.ipam else ""
                 for name, endpoint in networks.items()
@@ -494,6 +496,11 @@ class SimEngine:
         return msgspec.json.encode(
             {key.title(): value for key, value in msgspec.to_builtins(network).items()}
         )
+
+    async def list_host_gateways(self) -> Sequence[str]:
+        """As `Engine.list_host_gateways`."""
+        await self._call()
+        return ("172.17.0.1",)
 
     async def create_network(self, body: bytes) -> str:
         """As `Engine.create_network`."""

@@ -156,22 +156,29 @@ def test_answers_by_a_tasks_own_network_reach_every_kind_of_client(swarm):
         hosts[2](["sysctl", "net.ipv4.conf.all.arp_ignore=0"])
 
 
-def test_a_published_task_has_its_interfaces_as_asked_and_outlasts_a_pause(swarm):
+def test_a_published_task_knows_its_own_address_and_interfaces_and_outlasts_a_pause(swarm):
     for name, subnet in (("back", "10.88.1.0/24"), ("front", "10.88.2.0/24")):
         swarm.docker(1, "network", "create", "-d", "overlay", "--subnet", subnet, name)
     option = "driver-opt=com.docker.network.endpoint"
     sysctl = "net.ipv4.conf.IFNAME.log_martians=1"
     flags = (
         *("--network=back", f"--network=name=front,{option}.ifname=out,{option}.sysctls={sysctl}"),
-        *("-p", "8080:80", "--health-interval=1h"),
+        *("-p", "8080:80", "--host", "outside:host-gateway", "--health-interval=1h"),
         *("--health-cmd=true", "--health-start-period=1m", "--health-start-interval=1s"),
     )
-    web = create(swarm, "web", *flags, script=WEB)
+    web = create(swarm, "web", *flags, script=f"cp /etc/hosts /at-start; {WEB}")
     run = partial(inside, swarm, web)
     own = [run(f"ip -o -4 address show {name}").split()[3] for name in ("eth0", "out")]
     assert [address[:8] for address in own] == ["10.88.1.", "10.88.2."]
     assert run("ls /sys/class/net").split() == ["eth0", "eth1", "lo", "out"]
     assert run("cat /proc/sys/net/ipv4/conf/out/log_martians") == "1"
+
+    assert run("hostname") == web[:12]
+    listed = run("grep $(hostname) /at-start | cut -f1").split()
+    assert listed == [address.removesuffix("/24") for address in own]
+    plain = ("run", "--rm", "--add-host=outside:host-gateway", "busybox")
+    engines_line = swarm.engine_docker(3, *plain, "grep", "outside", "/etc/hosts").strip()
+    assert run("echo >>/etc/hosts && grep outside /etc/hosts") == engines_line
 
     def read_error():
         (task,) = swarm.get(1, "/tasks")

@@ -16,6 +16,7 @@ from swarmd.lib.golang import moment_ns
 from swarmd.model.labels import TASK_ID_LABEL
 from swarmd.ports import Container, EngineEvent, EngineInfo, EngineNetwork, LogChunk, Volume
 from swarmd.ports.engine import Exec
+from swarmd.wire.hosts_file import is_hosts_file
 
 
 class _Networking(msgspec.Struct, frozen=True, rename="pascal"):
@@ -28,11 +29,16 @@ class _Network(msgspec.Struct, rename="pascal"):
     labels: dict[str, str]
 
 
+class _HostConfig(msgspec.Struct, frozen=True, rename="pascal"):
+    mounts: tuple[dict[str, object], ...] = ()
+
+
 class _Body(msgspec.Struct, rename="pascal"):
     image: str
     labels: dict[str, str]
     stop_signal: str = ""
     networking_config: _Networking = _Networking()
+    host_config: _HostConfig = _HostConfig()
 
 
 class Machine:
@@ -82,6 +88,9 @@ class Machine:
             status="created",
             image=read.image,
             stop_signal=read.stop_signal,
+            has_hosts_file=any(
+                is_hosts_file(str(m.get("Source"))) for m in read.host_config.mounts
+            ),
         )
         return container_id
 
@@ -338,6 +347,10 @@ class FakeEngine:
     async def inspect_network(self, reference: str) -> bytes | None:
         await self._enter("inspect_network")
         return self.machine.configurations.get(reference)
+
+    async def list_host_gateways(self) -> tuple[str, ...]:
+        await self._enter("list_host_gateways")
+        return ("172.17.0.1",)
 
     async def create_network(self, body: bytes) -> str:
         await self._enter("create_network")

@@ -1,5 +1,7 @@
 """Secrets and configs through a whole agent: in memory while their task is here, and nowhere else."""
 
+import asyncio
+
 import msgspec
 import pytest
 
@@ -8,9 +10,10 @@ from swarmd.agent.outcome import WAITING_FOR_FILES
 from swarmd.errors import EngineError, UnsupportedError
 from swarmd.model.assignment import PayloadData
 from swarmd.model.ids import TaskID
-from swarmd.model.spec import ConfigReference, FileTarget, SecretReference
+from swarmd.model.spec import ConfigReference, FileTarget, NetworkAttachmentConfig, SecretReference
 from swarmd.model.task import TaskState
 from swarmd.ports import EngineInfo, MemoryFile
+from swarmd.wire.task_networks import TaskEndpoint, TaskNetworks
 from tests.unit.agent.scene import spec, task
 from tests.unit.agent.whole import World
 from tests.unit.agent.world import Manager
@@ -169,11 +172,70 @@ async def test_an_internal_error_does_not_leak_a_secret(caplog) -> None:
     assert "in payload" in caplog.text
 
 
-async def refusal(world: World) -> str:
+def published_world() -> World:
+    """Its tasks are in `net0`, which stands for the ingress network, and in their own `net1`."""
+    wanted = spec(hosts=("host-gateway outside",))
+    own = (NetworkAttachmentConfig(target="net1"),)
+    template = msgspec.structs.replace(wanted.task_template, networks=own)
+    world = World(Manager(msgspec.structs.replace(wanted, task_template=template)))
+    endpoints = (TaskEndpoint(network="swarmd-net0"), TaskEndpoint(network="swarmd-net1"))
+    world.networks = TaskNetworks(endpoints=endpoints)
+    return world
+
+
+def read_hosts(world: World) -> list[str]:
+    return world.memory.folders["t1.hosts"]["hosts"].data.decode().splitlines()
+
+
+@in_virtual_time
+async def test_a_hosts_file_names_the_container_and_lasts_as_long_as_it() -> None:
+    world = published_world()
+    await world.lived(task(1, networks=2))
+    async with world.running():
+        await asyncio.sleep(5)
+        assert read_hosts(world)[-2:] == ["172.17.0.1\toutside", "10.0.1.1\tc1"]
+        world.manager.drop("t1")
+        await until(lambda: not world.memory.folders)
+
+
+@in_virtual_time
+async def test_a_hosts_file_that_a_reboot_has_taken_is_written_before_the_start() -> None:
+    world = published_world()
+    async with world.running():
+        await until(lambda: world.sessions)
+        world.manager.want(task(1, TaskState.READY, networks=2))
+        await until(lambda: world.shows(1, "ready"))
+        assert read_hosts(world) == [], "the engine creates no container without it"
+        await asyncio.sleep(5)
+    world.memory.folders.clear()
+    async with world.running(task(1, networks=2)):
+        assert read_hosts(world)[-1] == "10.0.1.1\tc1"
+
+
+@in_virtual_time
+async def test_a_container_that_a_reboot_has_ended_gets_the_source_of_its_mount_back() -> None:
+    world = published_world()
+    await world.lived(task(1, networks=2))
+    world.memory.folders.clear()
+    world.machine.die("c1", 255)
+    async with world.running():
+        await until(lambda: world.shows(1, "failed"))
+        assert read_hosts(world) == []
+
+
+@in_virtual_time
+async def test_a_hosts_file_that_the_engine_does_not_see_is_reported_with_a_remedy() -> None:
+    world = published_world()
+    text = "bind source path does not exist: /memory/t1.hosts/hosts"
+    world.engine.faults["create_container"] = [EngineError(400, text)]
+    assert "mount namespace" in await refusal(world, networks=2)
+
+
+async def refusal(world: World, networks: int = 0) -> str:
     """Why a task is rejected."""
     async with world.running():
         await until(lambda: world.sessions)
-        world.manager.want(task(1))
+        world.manager.want(task(1, networks=networks))
         await until(lambda: world.shows(1, "rejected"))
     return world.manager.statuses[TaskID("t1")].err
 

@@ -88,6 +88,12 @@ def test_a_container_is_unhealthy_only_once_its_checks_have_used_up_their_retrie
     assert observe.container(msgspec.json.encode(document)).health == seen
 
 
+def test_the_hosts_file_of_swarmd_is_no_folder_with_data() -> None:
+    mount = {"Type": "bind", "Source": "/run/s/t1.hosts/hosts", "RW": True}
+    seen = observe.container(msgspec.json.encode({**INSPECTED, "Mounts": [mount]}))
+    assert (seen.has_hosts_file, seen.mounts) == (True, ())
+
+
 def test_go_writes_null_for_what_is_empty() -> None:
     seen = observe.container(
         b'{"Id":"c","Name":"/c","State":{"Status":"created"},"Config":{"Labels":null},'
