@@ -167,6 +167,15 @@ class Agent:
         """Whether the engine answered the last check."""
         return self._watch.is_reachable
 
+    @property
+    def is_engine_lost(self) -> bool:
+        """Whether the engine has failed its last check.  False until the first one has ended."""
+        return self._watch.was_asked.is_set() and not self._watch.is_reachable
+
+    def suspect_engine(self) -> None:
+        """Check now whether the engine answers."""
+        self._watch.suspect()
+
     def get_engine_root(self) -> str | None:
         """Return the engine's data directory, or None while the engine does not answer."""
         return self._watch.info.root_dir if self._watch.info and self._watch.is_reachable else None

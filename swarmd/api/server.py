@@ -206,14 +206,15 @@ class Server:
             await self._upstream.refresh(_VERSION_TIMEOUT_S)
         version = agreed(asked_version, self._upstream.facts)
         call = _build_request(request, caller, version, path + mark + query, match.params)
-        early_response = None
-        if caller is not None:
-            early_response = await self._check_caller(match.name, call)
-        if early_response is None and match.name == "distribution":
-            early_response = await self._guards.containers.look_up(call)
-        if early_response is not None:
-            return await self._send(request, early_response)
-        return await self._route(request, match, asked_version, call)
+        if caller is not None and (denial := await self._check_caller(match.name, call)):
+            return await self._send(request, denial)
+        if match.name != "distribution":
+            return await self._route(request, match, asked_version, call)
+        # Clients look up an image's digest before they write a service, and go on without it.
+        async with self._upstream.unless_hung():
+            if answer := await self._guards.containers.look_up(call):
+                return await self._send(request, answer)
+            return await self._route(request, match, asked_version, call)
 
     async def _route(
         self,

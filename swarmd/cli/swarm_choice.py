@@ -166,5 +166,5 @@ class _UserSession(Session):
         record = read_record(name)
         if self.host == record["Host"]:
             return True
-        cluster = self.client.get("/info")["Swarm"].get("Cluster") or {}
+        cluster = self.client.fetch_swarm_info().get("Cluster") or {}
         return "ClusterID" in record and cluster.get("ID") == record["ClusterID"]

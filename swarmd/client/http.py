@@ -220,6 +220,15 @@ class Client:
                 return None
             raise
 
+    def fetch_swarm_info(self) -> Json:
+        """The field `Swarm` of `/info`, for which swarmd does not ask its engine."""
+        section: Json = self.get("/info", {"only": "swarm"})["Swarm"]
+        return section
+
+    def list_networks(self) -> builtins.list[Json]:
+        """The swarm's networks, and the engine's unless it is down or hangs."""
+        return self.list("/networks", {"local": "optional"})
+
     def is_swarmd(self) -> bool:
         """Whether the server is swarmd and not a plain engine."""
         return any(

@@ -197,7 +197,7 @@ class _Managers:
     def _record_new_swarm(self, tunnel: ssh.Tunnel) -> None:
         """Follow the first host into the swarm that this command has made it form, join or restore."""
         with contextlib.suppress(SwarmError, OSError):  # the write has succeeded
-            swarm = _TunnelClient(tunnel, _LONG_TIMEOUT_S).get("/info")["Swarm"]
+            swarm = _TunnelClient(tunnel, _LONG_TIMEOUT_S).fetch_swarm_info()
             if swarm.get("NodeID"):
                 self._record = choice.learn(Record(self._record.host, self._record.logins), swarm)
                 self._is_in_no_swarm = False
@@ -290,7 +290,7 @@ class _Managers:
             advice = str(error).removeprefix(f"cannot connect to {host}: ")
             return _SILENT._replace(remedy=advice)
         try:
-            swarm = client.get("/info")["Swarm"]
+            swarm = client.fetch_swarm_info()
             verdict = choice.judge(self._record, host, swarm, knows_first=False)
             if verdict.usability is Usability.NONE and self._knows_first(client, swarm):
                 verdict = choice.judge(self._record, host, swarm, knows_first=True)

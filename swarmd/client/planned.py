@@ -102,7 +102,7 @@ class PlannedClient(Client):
     def _check_engine(self, body: object) -> None:
         """Refuse a new network whose name this host's engine uses, which the leader cannot know."""
         name = body["Name"] if isinstance(body, dict) else ""
-        for network in self.list("/networks"):
+        for network in self.list_networks():
             if network["Name"] == name and name not in self._freed_networks:
                 raise ApiError(409, describe_taken_network(name, network.get("Labels") or {}))
 

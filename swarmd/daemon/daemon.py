@@ -351,6 +351,17 @@ class Daemon:
             raise LockedError(IS_LOCKED)
         return None if self.node is None else self.node.planes.standalone
 
+    # ---- api.proxy.upstream.EngineHealth
+
+    def is_engine_lost(self) -> bool:
+        """See `EngineHealth`.  Outside a swarm, nothing checks the engine."""
+        return self.node is not None and self.node.agent.is_engine_lost
+
+    def suspect_engine(self) -> None:
+        """See `EngineHealth`."""
+        if self.node is not None:
+            self.node.agent.suspect_engine()
+
     # ---- api.elsewhere.Swarm
 
     def own_id(self) -> NodeID:

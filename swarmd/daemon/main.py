@@ -282,6 +282,7 @@ async def _run(
             daemon = Daemon(
                 ports, settings, default_advertise_address=config.swarm_default_advertise_addr
             )
+            upstream.health = daemon
             stop.would_lock = daemon.would_restart_lock
             stop.is_urgent = daemon.needs_quick_restart
             if await _start_unless_stopped(daemon, stop):

@@ -86,7 +86,7 @@ def prepare(
 
         check_generated(client, specs, messages.warn)
     notes = placement_notes(specs)
-    if notes and client.get("/info")["Swarm"].get("Nodes", 0) > 1:
+    if notes and client.fetch_swarm_info().get("Nodes", 0) > 1:
         for note in notes:
             messages.warn(in_lines(str(note)))
     return specs
@@ -218,7 +218,7 @@ def _fetch_services(client: Client, stack: str) -> list[api.Service]:
 def _fetch_existing(client: Client, specs: compose.StackSpecs) -> compose.Existing:
     return compose.Existing(
         services=_fetch_services(client, specs.stack),
-        networks=cast("list[api.Network]", client.list("/networks")),
+        networks=cast("list[api.Network]", client.list_networks()),
         secrets=list(_fetch_payloads(client, specs.secrets).values()),
         configs=list(_fetch_payloads(client, specs.configs).values()),
     )
@@ -234,7 +234,7 @@ def _fetch_payloads(client: Client, payloads: compose.StackPayloads) -> dict[str
 
 def _check_manager(client: Client) -> None:
     """Raise the ApiError that says why this node cannot deploy, unless it is a manager."""
-    if not client.get("/info")["Swarm"].get("ControlAvailable"):
+    if not client.fetch_swarm_info().get("ControlAvailable"):
         client.get("/swarm")
 
 
@@ -397,7 +397,7 @@ class _Deployer:
         versions = cast("answers.ServiceVersions | None", self._client.find(target))
         if not (versions and versions["Current"]["Image"] == image):
             return False
-        node_id = self._client.get("/info")["Swarm"]["NodeID"]
+        node_id = self._client.fetch_swarm_info()["NodeID"]
         last_run_id = versions["Current"]["LocalImages"].get(node_id, local_image["Id"])
         # In the containerd store, each build has another id, even if it changes nothing.
         last_run_image = (

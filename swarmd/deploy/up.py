@@ -152,7 +152,7 @@ def _find_node_addresses(client: Client) -> list[str]:
     The first is the swarm's floating address, or else this node's address.  If the client connects
     by ssh, the address that ssh uses follows, because on a cloud the first address is private.
     """
-    swarm = client.get("/info", {"only": "swarm"})["Swarm"]
+    swarm = client.fetch_swarm_info()
     labels = (swarm.get("Cluster") or {}).get("Spec", {}).get("Labels") or {}
     advertised = labels.get(FLOATING_ADDRESS) or swarm.get("NodeAddr") or "NODE"
     host = resolve_host(client.host)

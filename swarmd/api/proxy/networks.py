@@ -2,8 +2,11 @@
 
 `ClusterNetworks` provides the cluster's networks.  Requests for the others go to the engine.  In
 the engine, each cluster network is a bridge, which clients do not see in lists.
+
+A request about the cluster's networks is answered even while the engine is down or hangs.
 """
 
+import contextlib
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from http import HTTPStatus
 from typing import Protocol, TypeVar
@@ -107,7 +110,15 @@ class MergedNetworks:
     async def list(self, request: Request) -> Response:
         """List the cluster's networks, then the engine's without swarmd's bridges or duplicates."""
         filters = parse_filters(request.query.get("filters", ""))
-        answer = await self._upstream.forward(request)
+        try:
+            async with self._upstream.unless_hung():
+                answer = await self._upstream.forward(request)
+        except EngineError as error:
+            if not _is_about_swarm(request, filters):
+                advice = "`--filter scope=swarm` lists the swarm's networks without it"
+                raise EngineError(error.status, f"{error.message}; {advice}") from error
+            networks = listed(await self._cluster.list(request))
+            return respond.json([one.document for one in networks if matches(one.seen, filters)])
         if answer.status != HTTPStatus.OK:
             return answer
         cluster = [
@@ -128,7 +139,12 @@ class MergedNetworks:
         if not request.rights.is_root and (match := await self._find_for_limited_caller(request)):
             return respond.json(match.document)
         scope = request.query.get("scope", "")
-        local = [] if scope == "swarm" else await self._list_engine_networks(request)
+        try:
+            local = [] if scope == "swarm" else await self._list_engine_networks(request)
+        except EngineError as error:
+            if scope:
+                raise
+            return respond.json((await self._find_without_engine(request, error)).document)
         in_scope = [network for network in local if scope in ("", network.seen.scope)]
         if scope in ("", "swarm"):
             match = await self._find(request, in_scope)
@@ -223,7 +239,10 @@ class MergedNetworks:
     async def remove(self, request: Request) -> Response:
         """Remove a network from the cluster or the engine, whichever owns it."""
         if request.rights.is_root:
-            network = await self._find(request, await self._list_engine_networks(request))
+            try:
+                network = await self._find(request, await self._list_engine_networks(request))
+            except EngineError as error:
+                network = await self._find_without_engine(request, error)
         else:
             network = await self._find_for_limited_caller(request)
         if network is None:
@@ -231,7 +250,9 @@ class MergedNetworks:
         if network.is_hidden:
             raise NotPermittedError(is_bridge(network))
         if network.seen.scope == "swarm":
-            await self._settle()
+            with contextlib.suppress(EngineError):  # the managers keep what they last heard
+                async with self._upstream.unless_hung():
+                    await self._settle()
             return await self._cluster.remove(network.seen.id, request)
         return await self._upstream.forward(request, target=f"/networks/{network.seen.id}")
 
@@ -303,6 +324,16 @@ class MergedNetworks:
             return local_network
         return resolve(request.params["id"], [*cluster, *local])
 
+    async def _find_without_engine(self, request: Request, failure: EngineError) -> Listed:
+        """Return the cluster network with exactly that name or id, or raise the engine's `failure`.
+
+        A short prefix of an id could also be the name of one of the engine's networks.
+        """
+        network = await self._find(request, ())
+        if network is None or request.params["id"] not in _list_exact_names(network):
+            raise failure
+        return network
+
     async def _find_outside_swarm(self, request: Request, local: Sequence[Listed]) -> Listed | None:
         """Find a network for a request whose `scope` is not `swarm`.
 
@@ -320,7 +351,8 @@ class MergedNetworks:
 
     async def _list_engine_networks(self, request: Request) -> Sequence[Listed]:
         """Return all networks of the engine, including swarmd's bridges."""
-        answer = await self._upstream.ask("GET", f"/v{request.version}/networks")
+        async with self._upstream.unless_hung():
+            answer = await self._upstream.ask("GET", f"/v{request.version}/networks")
         return listed(answered(answer, list[msgspec.Raw])) if answer.status == HTTPStatus.OK else []
 
     async def _list_user_networks(self, request: Request) -> Sequence[Listed]:
@@ -347,6 +379,18 @@ class MergedNetworks:
             return listed(await self._cluster.list(request))
         except UnavailableError:
             return []
+
+
+def _is_about_swarm(request: Request, filters: Filters) -> bool:
+    """Whether a list is of use without the engine's networks, as that of a stack's networks is."""
+    label_names = (label.partition("=")[0] for label in filters.get("label", ()))
+    return (
+        request.query.get("local") == "optional"
+        or bool(request.rights.stacks)
+        or set(filters.get("scope", ())) == {"swarm"}
+        or set(filters.get("driver", ())) == {"overlay"}
+        or NAMESPACE_LABEL in label_names
+    )
 
 
 def _list_exact_names(network: Listed) -> tuple[str, ...]:

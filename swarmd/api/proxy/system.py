@@ -1,8 +1,8 @@
 """Answers the endpoints that both the engine and swarmd handle: ping, version, info and volumes.
 
 The engine's documents are kept as raw JSON per key, so that fields which swarmd does not know pass
-through untouched. While the engine is down, the last document that was seen is shown with a
-warning.
+through untouched. While the engine is down or hangs, the last document that was seen is shown with
+a warning.
 
 A kept volume has a service's data. swarmd protects it from prunes with a container that has it, the
 holder.
@@ -145,7 +145,8 @@ class Merged:
     async def _fetch_document(self, name: str, request: Request) -> Document | Response:
         """Return the engine's document or error, or the last seen document while it is down."""
         try:
-            answer = await self._upstream.forward(request)
+            async with self._upstream.unless_hung():
+                answer = await self._upstream.forward(request)
         except EngineError as error:
             last_seen = self._seen.get(name, {})
             warnings = read(last_seen.get("Warnings"), list[str]) or []

@@ -2,6 +2,9 @@
 
 Every request opens a connection of its own: a unix socket costs a tenth of a millisecond, and a
 connection that was kept over an engine's restart would fail a POST that cannot be repeated.
+
+A request about the swarm must not wait for an engine that hangs.  So it makes its calls within
+`unless_hung`.  The node's agent alone decides whether the engine is lost, as it does for the leader.
 """
 
 import asyncio
@@ -9,6 +12,7 @@ import contextlib
 import io
 import sys
 from collections.abc import AsyncIterator, Iterable, Mapping
+from typing import Protocol
 
 import aiohttp
 import msgspec
@@ -19,9 +23,15 @@ from swarmd.api.versions import EngineFacts
 from swarmd.engine.version import ApiVersion, parse_version
 from swarmd.errors import EngineError
 from swarmd.lib.reading import up_to
+from swarmd.lib.tasks import expire
 
 #: The timeout of `ask`.  The engine answers most calls at once, but image lists can take seconds.
 _ASK_TIMEOUT_S = 30.0
+#: How often a waiting call looks whether the engine is lost.  Even a lost engine gets this long,
+#: because it may be back before the agent has noticed.
+_LOOK_INTERVAL_S = 0.25
+#: At this look, the agent is asked to check the engine.  That is before a ping gives up.
+_SUSPICIOUS_LOOK = 3
 _CHUNK_BYTES = 256 * 1024
 _HEADER_BYTES = 1024 * 1024
 
@@ -63,6 +73,18 @@ class _Version(msgspec.Struct, frozen=True):
     min_api_version: str = msgspec.field(default="", name="MinAPIVersion")
 
 
+class EngineHealth(Protocol):
+    """The node's own checks of its engine."""
+
+    def is_engine_lost(self) -> bool:
+        """Whether the engine has failed its last check."""
+        ...
+
+    def suspect_engine(self) -> None:
+        """Begin a check now."""
+        ...
+
+
 class Upstream:
     """HTTP to the engine's socket, on behalf of clients."""
 
@@ -72,6 +94,8 @@ class Upstream:
         self._most_bytes = most_bytes
         #: The engine's facts as last seen.
         self.facts = EngineFacts()
+        #: None if nobody checks what is behind the socket.
+        self.health: EngineHealth | None = None
         self._session: aiohttp.ClientSession | None = None
 
     async def open(self) -> None:
@@ -90,6 +114,38 @@ class Upstream:
         """Ends all requests under way."""
         if self._session is not None:
             await self._session.close()
+
+    @contextlib.asynccontextmanager
+    async def unless_hung(self) -> AsyncIterator[None]:
+        """End the block with EngineError if it waits while the engine is lost.
+
+        An engine that is only slow is waited for.
+        """
+        loop = asyncio.get_running_loop()
+        limit = asyncio.timeout(None)
+
+        def look(number: int) -> None:
+            nonlocal timer
+            if self.health is None:
+                return
+            if self.health.is_engine_lost():
+                expire(limit)
+                return
+            if number == _SUSPICIOUS_LOOK:
+                self.health.suspect_engine()
+            timer = loop.call_later(_LOOK_INTERVAL_S, look, number + 1)
+
+        timer: asyncio.TimerHandle = loop.call_later(_LOOK_INTERVAL_S, look, 1)
+        try:
+            async with limit:
+                yield
+        except TimeoutError as error:
+            raise self._describe_silence() from error
+        finally:
+            timer.cancel()
+
+    def _describe_silence(self) -> EngineError:
+        return EngineError(0, f"the engine at unix://{self.socket_path} does not answer")
 
     @contextlib.asynccontextmanager
     async def request(
@@ -141,8 +197,7 @@ class Upstream:
                 }
                 return Response(status=answer.status, headers=answer_headers, body=data)
         except TimeoutError as error:
-            message = f"the engine at unix://{self.socket_path} does not answer"
-            raise EngineError(0, message) from error
+            raise self._describe_silence() from error
 
     async def forward(
         self, request: Request, *, target: str = "", body: bytes | None = None
@@ -158,7 +213,7 @@ class Upstream:
     async def refresh(self, limit_s: float) -> None:
         """Refresh the facts about the engine.  The old ones stay if it does not answer in time."""
         with contextlib.suppress(EngineError, TimeoutError):
-            async with asyncio.timeout(limit_s):
+            async with asyncio.timeout(limit_s), self.unless_hung():
                 async with self.request("GET", "/_ping") as pong:
                     facts = _parse_facts(pong.headers)
                 if (facts.newest, facts.server) == (self.facts.newest, self.facts.server):

@@ -76,7 +76,7 @@ def ls(
     """List nodes in the swarm."""
     del args
     nodes = session.client.list("/nodes", filters(parsed_filters(filter_)))
-    info = session.client.get("/info")["Swarm"] if nodes and not quiet else {}
+    info = session.client.fetch_swarm_info() if nodes and not quiet else {}
     nodes.sort(key=lambda node: natural_key(node.get("Description", {}).get("Hostname", "")))
     rows = [node_row(node, info) for node in nodes]
     if versions:
@@ -350,7 +350,7 @@ def _change_role(
 def _resolve_node(session: Session, reference: str) -> Json:
     """Fetch a node. "self" is the node that answers the request."""
     if reference == "self":
-        reference = session.client.get("/info")["Swarm"]["NodeID"]
+        reference = session.client.fetch_swarm_info()["NodeID"]
         if not reference:
             session.client.list("/nodes")  # This fails with the reason: no swarm, or a worker.
             raise PreconditionError("node ID not found in /info")

@@ -253,7 +253,7 @@ def format_restore_command(at: str) -> str:
 def bring_back_volumes(client: Client, nodes: int, at: str) -> None:
     """Wait for `nodes` ready nodes and for the former nodes, then restore the lost nodes' data."""
     click.echo()
-    show_join_command(client, client.get("/info")["Swarm"]["NodeID"], ("worker",))
+    show_join_command(client, client.fetch_swarm_info()["NodeID"], ("worker",))
     (line,) = format_step(advise_restoring_lost("go on later, if you stop here", at))
     click.echo(f"{line}\n")
     shown_text = ""

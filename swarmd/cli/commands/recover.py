@@ -40,7 +40,7 @@ def recover(session: Session, args: list[str], *, yes: bool) -> None:
     """
     del args
     session.pin_host()
-    info = session.client.get("/info")["Swarm"]
+    info = session.client.fetch_swarm_info()
     if info.get("LocalNodeState") == "locked":
         raise PreconditionError("this manager is locked").with_steps(*_WHILE_LOCKED)
     if not info.get("NodeID"):

@@ -22,7 +22,7 @@ _HEADER = ("SERVICE", "NODE", "TASKS", "CPU %", "MEM USAGE", "CONNECTIONS/S")
 
 def is_available(client: Client) -> bool:
     """Whether the daemon is a swarmd manager."""
-    return bool(client.get("/info")["Swarm"].get("ControlAvailable")) and client.is_swarmd()
+    return bool(client.fetch_swarm_info().get("ControlAvailable")) and client.is_swarmd()
 
 
 def show(client: Client, *, is_once: bool) -> None:

@@ -66,9 +66,7 @@ def _choose_address(client: Client, labels: dict[str, str], given: str) -> str:
     names = [name for name in value(labels, API_NAMES) or () if "*" not in name]
     specific_ip = "" if listen_ip in ("0.0.0.0", "::") else listen_ip  # noqa: S104 - nothing is bound
     host = (
-        given.strip("[]")
-        or next(iter(names), specific_ip)
-        or client.get("/info")["Swarm"]["NodeAddr"]
+        given.strip("[]") or next(iter(names), specific_ip) or client.fetch_swarm_info()["NodeAddr"]
     )
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 

@@ -116,7 +116,7 @@ def add(session: Session, args: list[str], /, **flags: Any) -> int:
             host.name, addresses[host.name], swarm_to_join, swarm_labels, is_witness=is_witness
         )
     names_by_node_id = {
-        Client(remote.url(name)).get("/info")["Swarm"]["NodeID"]: name for name in names
+        Client(remote.url(name)).fetch_swarm_info()["NodeID"]: name for name in names
     }
     remembered.keep("logins", remembered.read("logins") | names_by_node_id)
     _settle(swarm, names_by_node_id, flags["managers"], is_witness=is_witness)
@@ -184,7 +184,7 @@ def _find_current_manager(session: Session, new_swarm: str | None = None) -> Cli
         return None
     if session.host == API_HOST and not remembered.has_own_daemon():
         return None
-    info = session.client.get("/info")["Swarm"]
+    info = session.client.fetch_swarm_info()
     if info["LocalNodeState"] == "inactive":
         return None
     if not info.get("ControlAvailable"):

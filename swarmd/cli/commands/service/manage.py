@@ -225,7 +225,7 @@ def _resolve_self_filter(
     """Return the `node` filter with this node's id in place of "self", or nothing without "self"."""
     if "self" not in task_filters.get("node", []):
         return {}
-    own_id = client.get("/info")["Swarm"]["NodeID"]
+    own_id = client.fetch_swarm_info()["NodeID"]
     return {"node": [own_id if name == "self" else name for name in task_filters["node"]]}
 
 

@@ -32,7 +32,7 @@ def check_leave(client: Client, *, force: bool) -> Json:
 
 def advise_manager(client: Client) -> Advice:
     """Advise a manager whose leave was refused because the others might lose their quorum."""
-    info = client.get("/info")["Swarm"]
+    info = client.fetch_swarm_info()
     if info.get("Error") == IS_REMOVED:
         return REMOVED_ADVICE
     own_id = info["NodeID"]

@@ -14,7 +14,7 @@ def unlock(session: Session, args: list[str]) -> None:
     """Unlock swarm."""
     del args
     session.pin_host()
-    state = session.client.get("/info")["Swarm"].get("LocalNodeState")
+    state = session.client.fetch_swarm_info().get("LocalNodeState")
     if state == "inactive":
         raise PreconditionError("error: this node is not part of a swarm")
     if state != "locked":

@@ -137,7 +137,7 @@ def join(session: Session, args: list[str], **flags: str | None) -> None:
         if advice := _JOIN_ADVICE.get(error.code):
             raise InvalidArgumentError(f"{error}\n{advice}") from error
         raise _with_advice(error) from error
-    is_manager = session.client.get("/info")["Swarm"].get("ControlAvailable")
+    is_manager = session.client.fetch_swarm_info().get("ControlAvailable")
     click.echo(f"This node joined a swarm as a {'manager' if is_manager else 'worker'}.")
     say_worst(session)
 
@@ -163,7 +163,7 @@ def join_token(session: Session, args: list[str], *, rotate: bool, quiet: bool) 
     if quiet:
         click.echo(client.get("/swarm")["JoinTokens"][role.capitalize()])
         return
-    show_join_command(client, client.get("/info")["Swarm"]["NodeID"], (role,))
+    show_join_command(client, client.fetch_swarm_info()["NodeID"], (role,))
 
 
 @command("leave")

@@ -45,7 +45,7 @@ def connect_manager(site: Site) -> Client:
     for node in sorted(site.record.nodes, key=lambda node: not node.is_manager):
         client = connect_swarmd(node.login)
         try:
-            info = client.get("/info")["Swarm"]
+            info = client.fetch_swarm_info()
         except SwarmError as error:
             errors.append(str(error))
             continue

@@ -50,7 +50,7 @@ def _is_default_redundant() -> bool:
     try:
         default = read_record(DEFAULT)
         if remembered.has_own_daemon():
-            swarm = Client(default["Host"], _TIMEOUT_S).get("/info")["Swarm"]
+            swarm = Client(default["Host"], _TIMEOUT_S).fetch_swarm_info()
             managers = [manager["NodeID"] for manager in swarm.get("RemoteManagers") or ()]
             is_worker = bool(managers) and swarm["NodeID"] not in managers
             if is_worker or swarm["LocalNodeState"] == "inactive":

@@ -43,7 +43,7 @@ def add(_session: Session, args: list[str], *, token_stdin: bool) -> None:
         credentials["Token"] = https.token(host)
     elif token_stdin:
         raise InvalidArgumentError("only an https:// host takes a token: leave out --token-stdin")
-    swarm = Client(host, _TIMEOUT_S).get("/info")["Swarm"]
+    swarm = Client(host, _TIMEOUT_S).fetch_swarm_info()
     if not swarm.get("ControlAvailable"):
         raise PreconditionError(f"{host} is no working manager of a swarm: name one that is")
     record = format_record(learn(Record(host, {}), swarm))

@@ -154,7 +154,7 @@ def _grow_on_node(client: http.Client, node: str, size: int | None) -> None:
 def rm(session: Session, _args: list[str]) -> None:
     """Remove this host's pool, if it holds nothing."""
     with _open_engine_root(session, "rm") as root:
-        state = session.client.get("/info")["Swarm"]["LocalNodeState"]
+        state = session.client.fetch_swarm_info()["LocalNodeState"]
         pool_setup.remove(root, is_in_swarm=state != "inactive")
     click.echo("This host has no pool now.")
 
