@@ -74,6 +74,12 @@ class Runner(ABC):
         host, container_id = self._await_container(service)
         return self.swarm.engine_docker(host, "exec", container_id, "sh", "-c", script).strip()
 
+    def shell_in_each(self, service: str, replicas: int, script: str) -> None:
+        """Run a script in all replicas, since `shell` may choose another one each time."""
+        self.swarm.eventually("all run", lambda: len(self.list_containers(service)) == replicas)
+        for host, container_id in self.list_containers(service):
+            self.swarm.engine_docker(host, "exec", container_id, "sh", "-c", script)
+
     def read_labels(self, service: str) -> dict[str, str]:
         """The labels of one of its containers, as the engine's socket shows them."""
         host, container_id = self._await_container(service)

@@ -257,7 +257,7 @@ CASES = {
         {"up": "", "write": "row", "up after down": ""},
         {
             "up": edit({"rolling/Dockerfile": "FROM busybox\nVOLUME /cache"}),
-            "write": shell("rolling", "touch /cache/row"),
+            "write": lambda runner: runner.shell_in_each("rolling", 2, "touch /cache/row"),
         },
         difference=Difference(f"{PROJECT}_rolling", {"up again": ""}),
     ),
