@@ -6,6 +6,7 @@ its `finally` blocks try is therefore lost, as it is when a real process is kill
 
 import asyncio
 from collections.abc import Callable, Coroutine
+from contextvars import copy_context
 from typing import Any
 
 from swarmd.sim.fakes.chance import SimClock
@@ -13,6 +14,7 @@ from swarmd.sim.fakes.disk import DiskState
 from swarmd.sim.fakes.kernel import KernelState
 from swarmd.sim.fakes.memory_files import MemoryState
 from swarmd.sim.fakes.proxy import ProxyState
+from swarmd.sim.loop import RUNNING_HOST
 
 
 class Host:
@@ -42,7 +44,9 @@ class Process:
 
     def spawn(self, work: Coroutine[Any, Any, Any] | Any) -> asyncio.Task[Any]:
         """Start a task that is cancelled when this process is killed."""
-        task = asyncio.get_running_loop().create_task(work)
+        context = copy_context()
+        context.run(RUNNING_HOST.set, self.host.name)
+        task = asyncio.get_running_loop().create_task(work, context=context)
         self._tasks.add(task)
         task.add_done_callback(self._done)
         return task

@@ -9,13 +9,15 @@ is ready, the loop raises DeadlockError.
 import asyncio
 import selectors
 from collections import deque
-from collections.abc import Coroutine, Generator, Mapping
-from contextvars import Context
+from collections.abc import Callable, Coroutine, Generator, Mapping
+from contextvars import Context, ContextVar
 from random import Random
 from typing import Any, TypeVar
 
 T = TypeVar("T")
 
+#: The name of the host whose daemon is running; empty for the clients and the checks.
+RUNNING_HOST = ContextVar("RUNNING_HOST", default="")
 #: The multiplier of Knuth's multiplicative hash.
 _HASH_MULTIPLIER = 0x9E3779B97F4A7C15
 #: Cuts a hash to 60 bits.
@@ -112,6 +114,10 @@ class SimLoop(asyncio.SelectorEventLoop):
     def time(self) -> float:
         """Virtual seconds."""
         return self.now
+
+    def run_on(self, host: str, work: Callable[[], object]) -> None:  # noqa: ARG002
+        """Do work of a host's daemon.  Here that takes no time; see `throttled`."""
+        work()
 
     def create_future(self) -> asyncio.Future[Any]:
         """A future with a stable hash."""

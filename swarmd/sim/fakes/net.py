@@ -9,6 +9,7 @@ Certificates identify peers and are checked as in TLS.
 import asyncio
 from collections import deque
 from collections.abc import Awaitable, Callable, Collection
+from functools import partial
 from random import Random
 
 import msgspec
@@ -371,7 +372,8 @@ class _Socket:
         there = target.process.host
         if self._fabric.passes(source.name, there.name):
             self._fabric.trace("datagram", source.name, there.name, data)
-            target.receive(data, Address(f"{self._key[0]}:{self._key[1]}"))
+            origin = Address(f"{self._key[0]}:{self._key[1]}")
+            self._fabric.loop.run_on(there.name, partial(target.receive, data, origin))
 
     def close(self) -> None:
         """As `Datagrams.close`."""
