@@ -5,7 +5,7 @@ spec names it by a tag under which a node has found an image without a registry'
 *version* is one stored spec of a service.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 
 from msgspec.structs import replace
 
@@ -124,14 +124,16 @@ def _list_same_image(view: View, stored: StoredSpec) -> list[StoredSpec]:
 
 
 def plan_records(
-    view: View, found: Mapping[tuple[ServiceID, Version], tuple[NodeID, ...]]
+    view: View,
+    local_specs: Iterable[StoredSpec],
+    found: Mapping[tuple[ServiceID, Version], tuple[NodeID, ...]],
 ) -> list[Change]:
     """Return the changes that record which images may be copied, and where they were found.
 
     `found` maps a service's id and version to the nodes that have that version's image.
     """
     changes: list[Change] = []
-    for stored in list_local_specs(view):
+    for stored in local_specs:
         changed = replace(
             stored,
             shared_image=_choose_shared_image(view, stored),

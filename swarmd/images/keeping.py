@@ -21,6 +21,7 @@ from swarmd.images.built import BuiltImages
 from swarmd.images.copies import Offer
 from swarmd.images.sources import OfferOn, PullOn, Source
 from swarmd.images.survey import HoldOn, ImageSurvey
+from swarmd.lib.memo import Memo
 from swarmd.model.ids import NodeID
 from swarmd.model.node import Node
 from swarmd.model.service import StoredSpec
@@ -129,11 +130,12 @@ class Keeping:
 
     async def _keep_builds(self, store: Store) -> None:
         logged_problems: dict[str, list[str]] = {}
+        list_builds = Memo(list_spared_builds)  # the store's view is the same until it changes
         delay_s = 0.0
         while True:
             await asyncio.sleep(PERIOD_S)
             view = store.view()
-            images = list_spared_builds(view)
+            images = list_builds(view)
             new_images = set(images).difference(logged_problems)
             if new_images and delay_s < _MAX_DELAY_S and is_fetching(view, new_images):
                 # Leave out the new images for now. An image is not new if it has a key in

@@ -22,6 +22,7 @@ from swarmd.dispatcher.local_images import (
 )
 from swarmd.errors import SwarmError
 from swarmd.lib.bell import Bell
+from swarmd.lib.memo import Memo
 from swarmd.model.ids import NodeID, RequestID
 from swarmd.model.node import Node
 from swarmd.model.service import StoredSpec
@@ -65,6 +66,9 @@ class ImageSurvey:
         #: the nodes that may be holding an image at this leader's request
         self._nodes_with_leases: set[NodeID] = set()
         self._first_seen_at: dict[SpecKey, Seconds] = {}
+        # Both walk all services.  The store returns the same view until it changes.
+        self._list_local = Memo(list_local_specs)
+        self._list_held = Memo(self._find_held)
 
     async def run(self) -> None:
         """Run until cancelled."""
@@ -73,7 +77,7 @@ class ImageSurvey:
         due_at = 0.0
         while True:
             await asyncio.sleep(_SHORT_INTERVAL_S)
-            specs = _list_held_specs(self._store.glance())
+            specs = self._list_held(self._store.view())
             if not (specs or self._nodes_with_leases):
                 continue
             nodes = keepers(self._store.glance())
@@ -94,8 +98,8 @@ class ImageSurvey:
         """Do one survey.  Return whether an image is not recorded yet, or lacks a second copy."""
         await self._record({})  # First record which images may be copied.
         view = self._store.view()
-        specs = list_local_specs(view)
-        answers = await self._ask_nodes(view, _list_held_specs(view))
+        specs = self._list_local(view)
+        answers = await self._ask_nodes(view, self._list_held(view))
         sightings = {key: answers[key] for key in map(_get_key, specs)}
         nodes_by_spec = {
             _get_key(stored): _list_nodes(view, stored, sightings[_get_key(stored)])
@@ -155,12 +159,13 @@ class ImageSurvey:
         return sightings
 
     async def _record(self, nodes_by_spec: Mapping[SpecKey, tuple[NodeID, ...]]) -> None:
-        if not plan_records(self._store.glance(), nodes_by_spec):
+        current = self._store.view()
+        if not plan_records(current, self._list_local(current), nodes_by_spec):
             return
         write = Write(
             request_id=RequestID(""),
             principal="image copies",
-            decide=lambda view, _: plan_records(view, nodes_by_spec),
+            decide=lambda view, _: plan_records(view, list_local_specs(view), nodes_by_spec),
         )
         try:
             await self._store.write(write)
@@ -168,15 +173,14 @@ class ImageSurvey:
             extra = {"reason": str(error)}
             log.info("could not record where images are, trying again", extra=extra)
 
+    def _find_held(self, view: View) -> list[StoredSpec]:
+        """Return the specs whose images nodes should hold.
 
-def _list_held_specs(view: View) -> list[StoredSpec]:
-    """Return the specs whose images nodes should hold.
-
-    They include the specs that an undo of a release would restore. The images of those specs are
-    held where they are, but neither copied nor recorded.
-    """
-    specs = (*list_local_specs(view), *list_saved_specs(view))
-    return list({_get_key(stored): stored for stored in specs}.values())
+        They include the specs that an undo of a release would restore. The images of those specs are
+        held where they are, but neither copied nor recorded.
+        """
+        specs = (*self._list_local(view), *list_saved_specs(view))
+        return list({_get_key(stored): stored for stored in specs}.values())
 
 
 def _get_key(stored: StoredSpec) -> SpecKey:

@@ -188,14 +188,26 @@ class RaftDriver:
                 await asyncio.sleep(_REPLAY_PAUSE_S)
             elif not self._wakeup.is_set():
                 # Heartbeats and elections need a turn even if nothing arrives.
-                pause_s = self._config.commit_s if core.syncobj.owes_commit else self._config.turn_s
-                self._wakeup.start_timer(pause_s)
+                self._wakeup.start_timer(self._choose_pause(core))
                 await self._wakeup.wait()
                 # A lone member leaves the timer running: an extra turn costs less than setting
                 # a new timer for every write.
                 if self._links.has_peers:
                     self._wakeup.cancel_timer()
             self._wakeup.clear()
+
+    def _choose_pause(self, core: Core) -> Seconds:
+        """Return how long the next turn may wait, unless a message or a proposal comes."""
+        config = self._config
+        if core.syncobj.owes_commit:
+            return config.commit_s
+        is_alone = core.syncobj.leads and self.has_one_voter and not core.configuration.learners
+        silence_s = self._ports.clock.monotonic() - core.guard.leader_heard_at
+        is_led = not core.syncobj.leads and silence_s < config.turn_s
+        # Neither has a heartbeat to send, and no election is due before the pause ends.
+        return (
+            max(config.turn_s, config.election_min_s / 2) if is_alone or is_led else config.turn_s
+        )
 
     @staticmethod
     def _observed_state(core: Core) -> tuple[RaftID | None, bool, int, int, Configuration]:

@@ -10,7 +10,7 @@ is a named local volume that a slot with a home writes to.
 """
 
 from collections import OrderedDict
-from collections.abc import Callable, Iterable, Iterator, Mapping, MutableMapping
+from collections.abc import Callable, Collection, Iterator, Mapping, MutableMapping
 from itertools import compress, filterfalse, islice
 from operator import attrgetter
 from typing import NamedTuple, TypeVar, cast
@@ -102,7 +102,7 @@ class View:
         self._containers: MutableMapping[TaskID, StandaloneContainer] = {}
         #: (kind, lower-cased name) → revisions of a secret or config
         self._revisions: dict[tuple[str, str], dict[str, Payload]] = {}
-        #: secret or config → versions of specs that name it
+        #: secret, config or network → versions of specs that name it
         self._users: MutableMapping[str, dict[SpecKey, None]] = {}
         #: stack → id → record
         self._stacks: MutableMapping[str, dict[str, StackRevision]] = {}
@@ -265,9 +265,9 @@ class View:
         name = name_of(payload)
         return self._revisions[name][self._names[name]]
 
-    def users(self, payload_id: str) -> Mapping[SpecKey, None]:
-        """Return the spec versions that refer to a secret or config, whether current or not."""
-        return self._users.get(payload_id, {})
+    def users(self, used_id: str) -> Mapping[SpecKey, None]:
+        """Return the spec versions, current or not, that refer to a secret, config or network."""
+        return self._users.get(used_id, {})
 
     # ---- stacks
 
@@ -279,7 +279,7 @@ class View:
         """Return the services that carry a stack's label."""
         return [self._services[service_id] for service_id in self._in_stack.get(stack, ())]
 
-    def stacks_with_services(self) -> Iterable[str]:
+    def stacks_with_services(self) -> Collection[str]:
         """Return the stacks whose label a service carries."""
         return self._in_stack.keys()
 

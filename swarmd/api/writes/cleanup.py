@@ -32,11 +32,7 @@ def cleanup(view: View, now: Timestamp) -> Sequence[Change]:
         except PreconditionError:
             continue  # a container still uses it
         return recorded(view, changes, now, Author(last.principals[0], last.deployment))
-    removed = sorted(
-        (last.changed_at, last.stack)
-        for last in _list_last_revisions(view)
-        if _is_empty(view, last)
-    )
+    removed = _list_removed(view)
     expired = [stack for _, stack in removed if revisions(view, stack)[-1].action == EXPIRE]
     if expired and len(removed) > REMOVED_STACKS:
         # Stacks whose TTL ran out go first, so that they displace no stack that a user removed.
@@ -47,6 +43,19 @@ def cleanup(view: View, now: Timestamp) -> Sequence[Change]:
     if len(removed) > REMOVED_STACKS or removed_at + REMOVED_FOR <= now:
         return purged(view, oldest_stack)
     return ()
+
+
+def find_next_expiry(view: View) -> Timestamp | None:
+    """Return when `cleanup` will next have work if nothing else changes, or None for never."""
+    times = [plan.expires_at for plan in view.plans().values()]
+    times += [removed_at + REMOVED_FOR for removed_at, _ in _list_removed(view)]
+    return min(times, default=None)
+
+
+def _list_removed(view: View) -> list[tuple[Timestamp, str]]:
+    """List the removed stacks, each after the time of its removal, oldest first."""
+    last_revisions = _list_last_revisions(view)
+    return sorted((last.changed_at, last.stack) for last in last_revisions if _is_empty(view, last))
 
 
 def _list_retired_networks(view: View) -> list[tuple[StackRevision, str]]:
@@ -65,5 +74,7 @@ def _list_last_revisions(view: View) -> Iterator[StackRevision]:
 
 def _is_empty(view: View, last: StackRevision) -> bool:
     """Return whether the stack had objects, and its last revision has none left."""
+    if last.stack in view.stacks_with_services():
+        return False
     has_removals = not all(version.object_id for version in view.stack_objects(last.stack).values())
     return has_removals and is_empty_at(view, last.stack, last.number)

@@ -2,7 +2,7 @@
 
 import pytest
 
-from swarmd.api.writes.cleanup import REMOVED_FOR, cleanup
+from swarmd.api.writes.cleanup import REMOVED_FOR, cleanup, find_next_expiry
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.sim.fakes.engine_state import BROKEN
 from swarmd.stacks.content import forked
@@ -150,10 +150,13 @@ def test_a_rollback_exchanges_ports(shop: Shop) -> None:
 def test_the_revisions_of_a_removed_stack_expire_or_are_purged(shop: Shop) -> None:
     shop.deploy({"web": {}})
     assert not cleanup(shop.view, shop.view.time + REMOVED_FOR)
+    assert find_next_expiry(shop.view) is None
     shop.ok("stack rm shop")
     view = shop.view
-    assert not cleanup(view, view.time)
-    later = forked(view, cleanup(view, view.time + REMOVED_FOR), view.time)
+    expiry = find_next_expiry(view)
+    assert view.time < expiry <= view.time + REMOVED_FOR
+    assert not cleanup(view, expiry - 1)
+    later = forked(view, cleanup(view, expiry), view.time)
     assert (later.stacks(), later.stack_objects("shop")) == ({}, {})
     shop.ok("stack rm --purge shop")
     assert not shop.view.stacks()
