@@ -38,6 +38,7 @@ from swarmd.wire.node import ManagerStatus
 from swarmd.wire.swarm import InitRequest, JoinRequest, Standing
 
 if TYPE_CHECKING:
+    from swarmd.dispatcher.control.work_queue import WorkQueue
     from swarmd.health.find import Found
 
 #: Computes a request's changes from a view and the cluster time; raises SwarmError to refuse.
@@ -94,6 +95,10 @@ class Cluster(Protocol):
 
     def silent_nodes(self) -> Sequence[NodeID]:
         """The nodes that are not down, and have not reported to this leader.  Leader only."""
+        ...
+
+    def fork_work(self, view: View) -> WorkQueue | None:
+        """See `ControlLoop.fork_work`.  None unless this node leads."""
         ...
 
     async def problems(self) -> Found:

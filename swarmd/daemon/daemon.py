@@ -74,6 +74,7 @@ if TYPE_CHECKING:
     from swarmd.api.extensions.volumes import VolumeHandlers
     from swarmd.api.handlers import ClusterHandlers
     from swarmd.daemon.manager_api import ManagerApi
+    from swarmd.dispatcher.control.work_queue import WorkQueue
     from swarmd.health.find import Found
     from swarmd.manager.leader_loops import LeaderLoops
     from swarmd.manager.manager import Manager
@@ -302,6 +303,11 @@ class Daemon:
     async def measure_clock_offset(self) -> int:
         """See `Cluster`."""
         return await self._manager().timekeeper.measure_offset()
+
+    def fork_work(self, view: View) -> WorkQueue | None:
+        """See `Cluster`."""
+        leading = self._manager().leading
+        return leading.fork_work(view) if leading else None
 
     def silent_nodes(self) -> Sequence[NodeID]:
         """See `Cluster`."""

@@ -50,7 +50,8 @@ class Forecast:
     """A copy of the cluster's state on which the leader and the agents are simulated.
 
     `move_data` returns the next changes of the moves of volumes.  Without it, no data moves, and a
-    task whose data is about to move stays where it is.
+    task whose data is about to move stays where it is.  `work` is what the leader has left to do in
+    `view`.  Without it, all services are examined.
     """
 
     def __init__(
@@ -58,13 +59,15 @@ class Forecast:
         view: View,
         now: Timestamp,
         move_data: Callable[[View, Timestamp], Sequence[Change]] | None = None,
+        work: WorkQueue | None = None,
     ) -> None:
         self._move_data = move_data
         self._tables = Tables.of(view)
         self._now = now
         self._end = now + HORIZON
-        self._work_queue = WorkQueue()
-        self._work_queue.everything(view)
+        self._work_queue = work or WorkQueue()
+        if work is None:
+            self._work_queue.everything(view)
         #: The tasks that their agents may have to act on.
         self._touched_task_ids: dict[TaskID, None] = dict.fromkeys(task.id for task in view.tasks())
         #: the lowest number of running tasks, for each service whose tasks changed

@@ -6,10 +6,11 @@ leader repeats the pulls.
 
 import asyncio
 import logging
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 from swarmd.agent.assigned import SpecKey
 from swarmd.agent.pulls import make_pre_pull
+from swarmd.dispatcher.control.work_queue import WorkQueue
 from swarmd.dispatcher.images import credentials, is_pre_pulling, nodes_of, pre_pull_ended
 from swarmd.dispatcher.swarm_logins import header, login_of
 from swarmd.errors import SwarmError, UnavailableError
@@ -34,9 +35,11 @@ _ERROR_CHARS = 400
 _RETRY_INTERVAL_S = 1.0
 
 
-async def planned_nodes(view: View, service: Service, now: Timestamp) -> set[NodeID]:
+async def planned_nodes(
+    view: View, service: Service, now: Timestamp, work: WorkQueue | None = None
+) -> set[NodeID]:
     """The nodes on which the update is expected to start tasks."""
-    forecast = Forecast(view, now)
+    forecast = Forecast(view, now, work=work)
     forecast.change(*pre_pull_ended(view, service))
     for _ in forecast.run():
         await asyncio.sleep(0)
@@ -46,7 +49,14 @@ async def planned_nodes(view: View, service: Service, now: Timestamp) -> set[Nod
 class PrePulls:
     """Runs the pre-pulls of one leadership term."""
 
-    def __init__(self, store: Store, pull_on: PullOn, crypto: Crypto) -> None:
+    def __init__(
+        self,
+        store: Store,
+        pull_on: PullOn,
+        crypto: Crypto,
+        fork_work: Callable[[View], WorkQueue | None],
+    ) -> None:
+        self._fork_work = fork_work
         self._store = store
         self._pull_on = pull_on
         self._crypto = crypto
@@ -100,7 +110,7 @@ class PrePulls:
         spec = view.spec(service)
         auth = header(self._crypto, login_of(view, spec.image), credentials(view, service))
         pull = make_pre_pull(view.current(service), spec.image, auth)
-        planned = await planned_nodes(view, service, self._store.now())
+        planned = await planned_nodes(view, service, self._store.now(), self._fork_work(view))
         self._planned[pull.version] = planned
         nodes = (node for node in view.nodes().values() if node.id in planned)
         errors: list[str] = []

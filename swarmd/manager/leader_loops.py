@@ -62,6 +62,7 @@ class LeaderLoops:
         self.dispatcher = Dispatcher(store, effects, term, node.witness)
         self._control = ControlLoop(store, self.dispatcher.is_silent)
         self.dispatcher.on_heard = self._control.heard
+        self.fork_work = self._control.fork_work
         self._deployments = AtomicDeployments(store, self.dispatcher.is_silent)
         self._usage = node.usage
         self._keep_built = node.keep_built
@@ -72,7 +73,7 @@ class LeaderLoops:
         self._root_rotation = RootRotation(store, ports.random, ports.crypto)
         self.announcer = LeaderAnnouncer(store, self.dispatcher.has_session, node.announce)
         self.autoscaling = Autoscaler(store, node.usage, ports.prometheus)
-        self.pre_pulls = PrePulls(store, node.pull_on, ports.crypto)
+        self.pre_pulls = PrePulls(store, node.pull_on, ports.crypto, self.fork_work)
         self._login_renewal = Renewal(store, ports)
         contact = Contact(store.now(), self.dispatcher.is_silent)
         self._lazy = make_lazy_loops(store, ports, contact, node.volumes, node)

@@ -60,6 +60,8 @@ class Touched(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     #: for a node: the labels that it has gained as the home of replicas' data (see `homes`); empty
     #: if anything else has changed too
     new_homes: tuple[str, ...] = ()
+    #: for a node that was replaced: its record before
+    former_node: Node | None = None
 
 
 def touches(touched: Sequence[Touched] | None, kind: Kind) -> bool:
@@ -124,7 +126,9 @@ def _put(tables: Tables, index: Version, now: Timestamp, change: Put) -> Touched
         former = tables.node(record.id)
         tables.put_node(record)
         homes = _list_new_homes(former, tables.nodes()[record.id])
-        return Touched(kind=row.kind, id=record.id, node_id=record.id, new_homes=homes)
+        return Touched(
+            kind=row.kind, id=record.id, node_id=record.id, new_homes=homes, former_node=former
+        )
     row.write(tables, record)
     return _describe_touched(row.kind, row.id_of(record), record)
 

@@ -204,9 +204,10 @@ def _check_short_name(view: View, kind: Kind, reference: str, found: T, items: I
 
     A name such as `db` is the beginning of one id in 1,296.
     """
+    suffix = f"_{reference}"
     for item in items:
         name = _name_of(item)
-        if name == f"{_stack_of(view, item)}_{reference}" and name != _name_of(found):
+        if name.endswith(suffix) and _stack_of(view, item) + suffix == name != _name_of(found):
             hint = "it begins an id, and a stack has that name too. Give the full name or id"
             raise AmbiguousError(kind, reference, 2, hint=hint)
 

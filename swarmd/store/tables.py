@@ -31,6 +31,7 @@ from swarmd.model.payload import Config, Payload, Secret, payload_ids
 from swarmd.model.receiver import Receiver
 from swarmd.model.routing.certificate import Certificate
 from swarmd.model.service import Service, StoredSpec
+from swarmd.model.spec import ServiceSpec
 from swarmd.model.storage.binding import Binding
 from swarmd.model.storage.failover import Failover
 from swarmd.model.storage.handover import Handover
@@ -135,9 +136,9 @@ class Tables(CopyOnWrite):
         """Add a version of a service's spec."""
         self._unshare("_specs")
         self._unshare_inner(self._specs, stored.service_id)[stored.version] = stored
-        for payload_id in payload_ids(stored.spec):
+        for used_id in _list_used_ids(stored.spec):
             self._unshare("_users")
-            self._unshare_inner(self._users, payload_id)[stored.service_id, stored.version] = None
+            self._unshare_inner(self._users, used_id)[stored.service_id, stored.version] = None
 
     def put_task(self, task: Task) -> None:
         """Add or replace a task, and update its addresses and its node's usage."""
@@ -211,9 +212,9 @@ class Tables(CopyOnWrite):
         stored = self.stored_spec(service_id, version)
         if stored is not None:
             self._unshare("_specs")
-            for payload_id in payload_ids(stored.spec):
+            for used_id in _list_used_ids(stored.spec):
                 self._unshare("_users")
-                self._remove_inner(self._users, payload_id, (service_id, version))
+                self._remove_inner(self._users, used_id, (service_id, version))
             versions = self._unshare_inner(self._specs, service_id)
             del versions[version]
             if not versions:
@@ -526,6 +527,10 @@ class Tables(CopyOnWrite):
         self._usage[node_id] = usage
         if usage == UNUSED and node_id not in self._nodes:
             del self._usage[node_id]
+
+
+def _list_used_ids(spec: ServiceSpec) -> list[str]:
+    return [*payload_ids(spec), *(network.target for network in spec.task_template.networks)]
 
 
 def _list_volume_keys(record: VolumeRecord | None) -> set[tuple[str, str]]:

@@ -23,9 +23,12 @@ def members(view: View, network_id: NetworkID, *, is_verbose: bool) -> dict[str,
 
     Empty fields are omitted.  Standalone containers appear as tasks of an unnamed service, as in Docker.
     """
+    holder_ids = view.holders(network_id).values()
+    attached_tasks = list(filter(None, map(view.task, holder_ids)))
+    service_ids = {*holder_ids, *(task.service_id for task in attached_tasks)} if is_verbose else ()
     services = {
         service.name: shown
-        for service in view.services().values()
+        for service in filter(None, map(view.service, sorted(service_ids)))
         if (shown := _describe_service(view, service, network_id))
     }
     standalone = [
@@ -40,7 +43,7 @@ def members(view: View, network_id: NetworkID, *, is_verbose: bool) -> dict[str,
             if container.names and (node := view.node(container.node_id))
         ]
         services[""] = _build_service_entry("", tasks)
-    node_ids = {task.node_id for task in view.tasks() if _find_address(task, network_id)}
+    node_ids = {task.node_id for task in attached_tasks if _find_address(task, network_id)}
     node_ids |= {container.node_id for container, _ in standalone}
     nodes = sorted(filter(None, map(view.node, node_ids)), key=lambda node: node.id)
     peers = [{"Name": node.id[:_NAME_CHARS], "IP": node.status.addr} for node in nodes]

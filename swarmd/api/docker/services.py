@@ -6,7 +6,7 @@ latest version of its spec that was seen to work.
 """
 
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 import msgspec
 
@@ -354,13 +354,22 @@ def _encode_matching(call: Call, filters: Filters, *, with_status: bool) -> Iter
         return sees(rights, "service", spec) and service_matches(service, spec, filters)
 
     wants_all = not (filters or rights.stacks)
-    for service in view.services().values():
+    for service in _list_candidates(view, filters):
         if wants_all or is_wanted(service):
             yield _show_cached(view, service).encoded(
                 counted(view, service) if with_status else None
             )
         else:
             yield None
+
+
+def _list_candidates(view: View, filters: Filters) -> Iterable[Service]:
+    """Return the services of the stack that the filters name, or else all."""
+    for label in filters.get("label", ()):
+        name, _, stack = label.partition("=")
+        if name == NAMESPACE_LABEL and stack:
+            return view.services_in(stack)
+    return view.services().values()
 
 
 def _show_cached(view: View, service: Service) -> ShownService:

@@ -131,7 +131,7 @@ class Planning:
         body = read_json(call.request, _decode, _Body())
         now = await call.time()
         before = call.view
-        forecast = Forecast(before, now, forecast_drains)
+        forecast = start_forecast(call, before, now)
         wants_forecast = not call.request.flag("answers")
         answers = []
         size = 0
@@ -149,7 +149,7 @@ class Planning:
         if not wants_forecast:
             return respond.json(Planned(answers=answers))
         needs = _list_needs(call, before, forecast)
-        predicted, is_exact = await _predict_outcome(before, now, forecast)
+        predicted, is_exact = await _predict_outcome(call, before, now, forecast)
         seen = seen_differences(before, call.request, predicted)
         return respond.json(
             Planned(answers=answers, differences=seen, is_exact=is_exact, needs=needs)
@@ -223,19 +223,24 @@ def planned_id(seed: str, number: int) -> RequestID:
     return RequestID(id_from(f"planned{seed}", number))
 
 
+def start_forecast(call: Call, view: View, now: Timestamp) -> Forecast:
+    """Return a forecast that goes on from where the leader is."""
+    return Forecast(view, now, forecast_drains, call.cluster.fork_work(view))
+
+
 async def forecast_of(
-    view: View, now: Timestamp, changes: Sequence[Change]
+    call: Call, view: View, now: Timestamp, changes: Sequence[Change]
 ) -> tuple[Sequence[Difference], bool]:
     """Return the differences that one write would cause, and whether the placement is exact.
 
     Raises SwarmError if a quota or a guard of data would refuse the write.
     """
     check_refusals(view, changes, now)
-    forecast = Forecast(view, now, forecast_drains)
+    forecast = start_forecast(call, view, now)
     forecast.change(*changes)
     for _ in forecast.decide():
         await asyncio.sleep(0)
-    return await _predict_outcome(view, now, forecast)
+    return await _predict_outcome(call, view, now, forecast)
 
 
 def seen_differences(view: View, request: Request, found: Sequence[Difference]) -> list[Difference]:
@@ -253,7 +258,7 @@ def _decode(body: bytes) -> _Body:
 
 
 async def _predict_outcome(
-    before: View, now: Timestamp, forecast: Forecast
+    call: Call, before: View, now: Timestamp, forecast: Forecast
 ) -> tuple[Sequence[Difference], bool]:
     """Return the differences that the requests cause, and whether the placement is exact.
 
@@ -262,7 +267,7 @@ async def _predict_outcome(
     predicted, is_exact = await _run_and_compare(before, forecast)
     if all(difference.action for difference in predicted):
         return predicted, is_exact
-    baseline, _ = await _run_and_compare(before, Forecast(before, now, forecast_drains))
+    baseline, _ = await _run_and_compare(before, start_forecast(call, before, now))
     return beyond(predicted, baseline), is_exact
 
 

@@ -41,7 +41,7 @@ async def rebalance(call: Call) -> Response:
         return [_request_rebalancing(service) for service in current_records if service]
 
     requested = {service.name for service in services} - skipped.keys()
-    forecast = Forecast(view, now)
+    forecast = Forecast(view, now, work=call.cluster.fork_work(view))
     # The leader limits how much it moves at once, so services wait for their turn. They are
     # simulated one after the other, because simulating their waits would take quadratic time.
     for service in services:

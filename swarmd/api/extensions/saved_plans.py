@@ -84,7 +84,7 @@ class SavedPlans:
         view = call.view
         author = None if call.rights.is_root else call.request.caller
         changes = (await self._combine_writes(call, body, version, author))(view, now)
-        differences, is_exact = await forecast_of(view, now, changes)
+        differences, is_exact = await forecast_of(call, view, now, changes)
         differences = seen_differences(view, call.request, differences)
         answer = {"ID": "", "Differences": differences, "IsExact": is_exact}
         if not any(difference.action for difference in differences):
@@ -129,7 +129,7 @@ class SavedPlans:
         body = _with_current_versions(_decode(bytes(content.body)), view)
         author = content.author or call.request.caller
         write = await self._combine_writes(call, body, ApiVersion(*content.version), author)
-        differences, _ = await forecast_of(view, now, write(view, now))
+        differences, _ = await forecast_of(call, view, now, write(view, now))
         unfit = [
             difference
             for difference in differences

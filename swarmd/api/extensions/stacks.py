@@ -153,7 +153,7 @@ async def plan_rollback(call: Call) -> Response:
         warnings = [*decision.hints, *warnings]
         changes = decision.lasting
         data = {"Data": decision.restored}
-    differences, is_exact = await forecast_of(view, now, changes)
+    differences, is_exact = await forecast_of(call, view, now, changes)
     return respond.json(
         {
             "To": target.number,

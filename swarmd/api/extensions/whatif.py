@@ -12,7 +12,7 @@ import msgspec
 
 from swarmd.api import respond
 from swarmd.api.cluster import Call, CallHandler
-from swarmd.api.extensions.plan import Planning
+from swarmd.api.extensions.plan import Planning, start_forecast
 from swarmd.api.message import Response
 from swarmd.api.writes import service as decide_service
 from swarmd.dispatcher.scheduler.lost_data import advise_restore
@@ -32,7 +32,6 @@ from swarmd.store.entry import Change, PutNode
 from swarmd.store.find import find_node, find_service
 from swarmd.store.losses import Slot, list_stranded_slots
 from swarmd.store.view import View
-from swarmd.volumes.drains import forecast_drains
 from swarmd.volumes.failover import list_failover_slots
 from swarmd.volumes.recovery import Method, forecast_recovery
 from swarmd.volumes.status import shown
@@ -60,7 +59,7 @@ class Forecasting:
         """Respond with where tasks would run if all the changes happened at once (docs/reference/api.md)."""
         now = await call.time()
         view = call.view
-        forecast = Forecast(view, now, forecast_drains)
+        forecast = start_forecast(call, view, now)
         if call.request.method == "POST":
             await self._planning.apply_requests(call, forecast)
         for changes in _read_changes(forecast, call.request.query, now):

@@ -28,7 +28,7 @@ from swarmd.errors import (
 )
 from swarmd.health.stranded import assess_slots
 from swarmd.lib.advice import Advice, NextStep, chain_steps
-from swarmd.model.ids import NetworkID, RequestID, ServiceID, id_from
+from swarmd.model.ids import NetworkID, RequestID, id_from
 from swarmd.model.names import PREDEFINED_NETWORKS, VXLAN_IDS, dns_name_problem
 from swarmd.model.network import (
     ENCRYPTED,
@@ -48,6 +48,7 @@ from swarmd.model.networking.extensions import EXTENDS_LABEL, read_extended
 from swarmd.model.node import Node, NodeState, Role
 from swarmd.model.node_steps import advise_removing
 from swarmd.model.routing.routes import is_in_mesh
+from swarmd.model.service import Service
 from swarmd.model.settings import read_encryption
 from swarmd.ports import Timestamp
 from swarmd.store.encryption import get_enforced
@@ -153,8 +154,8 @@ def create(request_id: RequestID, spec: NetworkSpec) -> Decide:
         if spec.ingress and ingress is not None:
             raise OnlyOneError(f"ingress network ({ingress.id}) is already present")
         requested_subnets = [ipaddress.ip_network(config.subnet) for config in spec.ipam_configs]
-        for subnet in _list_used_subnets(view):
-            if any(subnet.overlaps(other) for other in requested_subnets):
+        for requested in requested_subnets:
+            if any(map(requested.overlaps, _list_used_subnets(view))):
                 raise NotPermittedError("Pool overlaps with other one on this address space")
         check_new(view, Kind.NETWORK, network_id(request_id))
         _check_vni(view, spec)
@@ -285,11 +286,10 @@ def _apply_default_encryption(view: View, spec: NetworkSpec) -> NetworkSpec:
 
 def _check_vni(view: View, spec: NetworkSpec) -> None:
     """Raise ConflictError if the VXLAN id that the user chose is another network's."""
-    requested_vnis = wished_vnis(spec)
-    for other in view.networks().values():
-        if taken := next((vni for vni in requested_vnis if vni in other.vnis), 0):
+    for vni in wished_vnis(spec):
+        if other := next((one for one in view.networks().values() if vni in one.vnis), None):
             raise ConflictError(
-                f"VXLAN id {taken} is in use by network {other.spec.name}: choose another, or leave "
+                f"VXLAN id {vni} is in use by network {other.spec.name}: choose another, or leave "
                 f"{VXLAN_IDS} out"
             )
 
@@ -324,7 +324,8 @@ def remove(reference: str) -> Decide:
 
 
 def _check_unused(view: View, network: Network) -> None:
-    for service in view.services().values():
+    services = _list_attached_services(view, network)
+    for service in services:
         spec = view.spec(service)
         if network.is_ingress and is_in_mesh(spec):
             raise PreconditionError(
@@ -332,8 +333,8 @@ def _check_unused(view: View, network: Network) -> None:
             )
         if any(config.target == network.id for config in spec.task_template.networks):
             raise PreconditionError(f"network {network.id} is in use by service {service.id}")
-    for service_id in _list_attached_services(view, network):
-        for task in view.tasks_of(service_id).values():
+    for service in services:
+        for task in view.tasks_of(service.id).values():
             is_attached = any(
                 attachment.network_id == network.id for attachment in task.attachments
             )
@@ -372,15 +373,13 @@ def _detach_stopped(view: View, network: Network) -> Iterator[Change]:
                 yield Delete(kind=Kind.CONTAINER, id=container.id)
 
 
-def _list_attached_services(view: View, network: Network) -> Iterator[ServiceID]:
-    """Yield the services that name the network in their current spec or an older one.
+def _list_attached_services(view: View, network: Network) -> list[Service]:
+    """Return the services that name the network in their current spec or an older one.
 
     Removed services do not count, because their tasks are about to stop. `docker stack rm` removes
     the network right after the services, and does not try again.
     """
-    for service_id in view.services():
-        for stored in view.specs_of(service_id).values():
-            targets = [config.target for config in stored.spec.task_template.networks]
-            if network.is_ingress or network.id in targets:
-                yield service_id
-                break
+    if network.is_ingress:
+        return list(view.services().values())
+    service_ids = sorted({service_id for service_id, _ in view.users(network.id)})
+    return list(filter(None, map(view.service, service_ids)))

@@ -13,6 +13,7 @@ a service that is not due changes nothing.
 loop             waits, plans, commits (the only I/O)
 passes           the sequence of passes
 work_queue       which services are due, and when
+inputs           which changes of a node or of the cluster the passes can see
 pace             sizes the rounds by the time that the last one took
 dependents       finds the services whose placement depends on a service
 draft            a copy of the store in which passes see each other's changes

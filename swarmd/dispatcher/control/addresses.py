@@ -8,6 +8,7 @@ import hashlib
 import ipaddress
 import itertools
 from collections.abc import Container, Iterable, Iterator, Mapping
+from functools import lru_cache
 
 import msgspec
 
@@ -78,24 +79,27 @@ def free_subnet(
     pools: Iterable[str], length: int, taken: Iterable[str], after: str = ""
 ) -> IPAMConfig | None:
     """Return the next subnet of the pools that overlaps none of `taken`, preferably after `after`."""
-    used = [ipaddress.ip_network(subnet, strict=False) for subnet in set(taken)]
+    used = sorted(map(_parse_span, set(taken)))
     cursor = int(ipaddress.ip_network(after).broadcast_address) + 1 if after else 0
     for pool in map(ipaddress.ip_network, pools):
         size = 1 << (pool.max_prefixlen - length)
         first = int(pool.network_address)
         end = int(pool.broadcast_address) + 1
         start = _align_up(cursor, size) if first <= cursor < end else first
-        spans = sorted(
-            (int(other.network_address), int(other.broadcast_address) + 1)
-            for other in used
-            if other.version == pool.version
-        )
+        spans = [(low, high) for version, low, high in used if version == pool.version]
         for low, high in ((start, end), (first, start)):
             gap_start = _find_gap(low, high, size, spans)
             if gap_start is not None:
                 first_address = ipaddress.ip_address(gap_start)
                 return _make_config(ipaddress.ip_network(f"{first_address}/{length}"))
     return None
+
+
+@lru_cache(maxsize=65_536)  # each new network looks at all the others
+def _parse_span(subnet: str) -> tuple[int, int, int]:
+    """Return a subnet's IP version, its first address, and the one after its last."""
+    network = ipaddress.ip_network(subnet, strict=False)
+    return network.version, int(network.network_address), int(network.broadcast_address) + 1
 
 
 def _find_gap(low: int, high: int, size: int, spans: Iterable[tuple[int, int]]) -> int | None:

@@ -49,6 +49,8 @@ class ControlLoop:
         self._store = store
         self._contact = Contact(store.now(), is_silent)
         self._work_queue = WorkQueue()
+        #: whether the queue learns of each change of the store
+        self._is_watching = False
         #: the most tasks that the next round examines
         self._round_limit = pace.FEWEST_TASKS
         self._changed = asyncio.Event()
@@ -63,12 +65,19 @@ class ControlLoop:
         unwatch = self._store.watch(self._on_change)
         try:
             self._work_queue.everything(self._store.glance())
+            self._is_watching = True
             while True:
                 while self._work_queue.is_due(self._store.now()):
                     await self._run_round()
                 await self._wait_for_work()
         finally:
+            self._is_watching = False
             unwatch()
+
+    def fork_work(self, view: View) -> WorkQueue | None:
+        """Return the work that is left in `view`, or None if that is not the current state."""
+        is_current = self._is_watching and view is self._store.view()
+        return self._work_queue.fork() if is_current else None
 
     def heard(self) -> None:
         """Requeue the waiting services, because a node that was silent has reported again."""

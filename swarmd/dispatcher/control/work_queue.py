@@ -4,20 +4,27 @@ The control loop works in *rounds*, and takes each round's services from this qu
 I/O.  A change in the store marks the services that it may affect as *dirty*.  The result of a
 round, its `Plan`, says when a service must be processed again even if nothing changes.  A service
 with unplaced tasks is *waiting*, and is *released* (marked dirty again) when any node changes or
-any task ends.  But if it is *blocked* (`Plan.blocked`), only a node's change releases it, and
-`Dependents` watches the services that it depends on.  A new leader marks everything dirty and works
-through it in several rounds.
+any task ends.  But if it is *blocked* (`Plan.blocked`), only a change of what the nodes are releases
+it, and `Dependents` watches the services that it depends on.  A new leader marks everything dirty
+and works through it in several rounds.
 """
 
+import copy
 import heapq
 from collections.abc import Collection, Iterable, Sequence
 from typing import assert_never
 
 from swarmd.dispatcher.control.dependents import Dependents
+from swarmd.dispatcher.control.inputs import (
+    has_new_traits,
+    has_other_rules,
+    is_judged_anew,
+)
 from swarmd.dispatcher.control.pace import MOST_TASKS
 from swarmd.dispatcher.control.passes import DirtySet, Plan
 from swarmd.dispatcher.scheduler.filters import priority_of
 from swarmd.dispatcher.scheduler.holders import list_sources
+from swarmd.model.cluster import Cluster
 from swarmd.model.ids import ServiceID
 from swarmd.model.settings import MIN_RUNNING, REBALANCE, home_label, home_service
 from swarmd.model.spec import ServiceSpec
@@ -31,6 +38,8 @@ from swarmd.store.view import View
 #: The limit on a round's services multiplied by the swarm's nodes, because placing a task may
 #: examine every node.
 LOOK_NODES = 50_000
+#: If more nodes get other labels at once, it is cheaper to place all blocked services again.
+_MOST_RELABELLED = 16
 
 #: Observed states that no pass distinguishes, so reports of them make nothing dirty.
 _IGNORED_STATES = (TaskState.ACCEPTED, TaskState.PREPARING, TaskState.READY, TaskState.STARTING)
@@ -68,6 +77,26 @@ class WorkQueue:
         self._knows_watchers = False
         #: whether nodes or networks changed, so that a round is due even if no service is dirty
         self._has_node_work = False
+        #: the cluster's record at its last change
+        self._cluster: Cluster | None = None
+        #: the work of the round that is under way
+        self._taken: DirtySet | None = None
+
+    def fork(self) -> "WorkQueue":
+        """Return a copy for a forecast, which then need not examine the services that are at rest.
+
+        A forecast hears from all nodes, and measures no usage.  So all that waits for either, or
+        for some time, is dirty in the copy.
+        """
+        other = copy.deepcopy(self)
+        other._mark_unsettled()  # noqa: SLF001 - of the same class
+        return other
+
+    def _mark_unsettled(self) -> None:
+        if self._taken is not None:
+            self.failed(self._taken)
+        self._release(self._waiting)
+        self._dirty.update(dict.fromkeys(sorted(self._wakes)))
 
     def everything(self, view: View) -> None:
         """Mark every service dirty: after an election, or after a snapshot was installed."""
@@ -75,10 +104,12 @@ class WorkQueue:
         self._dirty.update(ids)
         self._has_node_work = True
         self._knows_watchers = False
+        self._cluster = view.cluster
 
     def touched(self, view: View, touched: Sequence[Touched]) -> None:
         """Mark as dirty everything that a batch of entries affects."""
         self._mark_cluster_wide(view, {change.kind for change in touched})
+        self._mark_blocked(view, [change for change in touched if change.kind is Kind.NODE])
         self._mark_preemptors(view, touched)
         changed = (
             change.service_id for change in touched if change.kind in (Kind.SERVICE, Kind.TASK)
@@ -122,27 +153,56 @@ class WorkQueue:
     def _mark_cluster_wide(self, view: View, kinds: Collection[Kind]) -> None:
         """Handle changes that affect many services, once per batch: it may touch every node."""
         if Kind.CLUSTER in kinds:
-            self.everything(view)
+            self._on_cluster_change(view)
         if Kind.SERVICE in kinds and view.cluster is not None and view.cluster.quotas:
             self._release(self._waiting)  # a service may have freed quota, though no task ends
         if Kind.SERVICE in kinds and any(
             network.spec.is_encrypted for network in view.networks().values()
         ):
-            self._release(
-                self._waiting
-            )  # likewise, it may have given up the port of encrypted networks
+            self._release(self._waiting)  # it may have freed the port of encrypted networks
         if Kind.NODE in kinds:
-            self._release(self._blocked)
-            self._dirty.update(self._dependents.take_all())
             candidates = self._node_watchers if self._knows_watchers else view.services()
             self._node_watchers = {
                 service_id for service_id in candidates if _watches_nodes(view, service_id)
             }
             self._knows_watchers = True
             self._dirty.update(dict.fromkeys(sorted(self._node_watchers)))
-        if Kind.NODE in kinds or Kind.NETWORK in kinds or Kind.CLUSTER in kinds:
+        if Kind.NODE in kinds or Kind.NETWORK in kinds:
             self._has_node_work = True
             self._release(self._waiting)
+
+    def _on_cluster_change(self, view: View) -> None:
+        old, new = self._cluster, view.cluster
+        if old is None or new is None or has_other_rules(old, new):
+            self.everything(view)
+            self._release(self._waiting)
+            return
+        self._cluster = new
+        if old.spec.orchestration != new.spec.orchestration:  # the length of the tasks' history
+            for service_id, tasks in view.services_with_tasks().items():
+                if any(task.is_terminal or not task.is_wanted for task in tasks.values()):
+                    self._dirty[service_id] = None
+
+    def _mark_blocked(self, view: View, node_changes: Sequence[Touched]) -> None:
+        """Mark the services dirty that wait for other nodes, or whose dependencies may."""
+        relabelled = []
+        for change in node_changes:
+            old, new = change.former_node, view.node(change.id)
+            is_other_node = old is None or new is None or has_new_traits(old, new)
+            if is_other_node or len(relabelled) == _MOST_RELABELLED:
+                self._dirty.update(self._dependents.take_all())
+                self._release(self._blocked)
+                return
+            if old and new and old.spec.labels != new.spec.labels:
+                relabelled.append((old, new))
+        if not relabelled:
+            return
+        self._dirty.update(self._dependents.take_all())
+        self._blocked.was_released = True
+        for service_id in sorted(self._blocked.ids):
+            specs = (stored.spec for stored in view.specs_of(service_id).values())
+            if any(is_judged_anew(spec, old, new) for spec in specs for old, new in relabelled):
+                self._dirty[service_id] = None
 
     def _mark_preemptors(self, view: View, touched: Sequence[Touched]) -> None:
         if self._preemptors and any(_affects_preemption(view, change) for change in touched):
@@ -280,16 +340,21 @@ class WorkQueue:
             self._blocked.ids.discard(service_id)
             self._dependents.subscribe(view, service_id)
         self._preemptors.update(service_id for service_id in batch if priority_of(view, service_id))
-        return DirtySet(services=tuple(batch), has_nodes=has_nodes, task_count=size)
+        self._taken = DirtySet(services=tuple(batch), has_nodes=has_nodes, task_count=size)
+        return self._taken
 
     def planned(self, plan: Plan) -> None:
         """Record the remaining work and the wake-up times of a committed plan."""
+        self._taken = None
         self._dirty.update(dict.fromkeys(sorted(plan.unfinished)))
-        self._waiting.ids |= plan.waiting - plan.blocked
-        self._blocked.ids |= plan.blocked
-        for sleepers in (self._waiting, self._blocked):
+        for sleepers, ids in (
+            (self._waiting, plan.waiting - plan.blocked),
+            (self._blocked, plan.blocked),
+        ):
             if sleepers.was_released:
-                self._release(sleepers)
+                self._dirty.update(dict.fromkeys(sorted(ids)))
+            else:
+                sleepers.ids |= ids
         self._preemptors = {
             service_id
             for service_id in self._preemptors
@@ -301,6 +366,7 @@ class WorkQueue:
 
     def failed(self, dirty_set: DirtySet) -> None:
         """Mark the dirty set dirty again, because its round was not committed."""
+        self._taken = None
         self._dirty.update(dict.fromkeys(dirty_set.services))
         self._has_node_work = self._has_node_work or dirty_set.has_nodes
 

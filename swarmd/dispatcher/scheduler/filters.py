@@ -92,7 +92,8 @@ class Filter(msgspec.Struct, frozen=True, kw_only=True):
     on_placed: Callable[[Node], None] | None = None
     #: the tally of a GROUP_BY, whose refusals end when the other domains have caught up
     grouping: Tally | None = None
-    #: whether the node's record and the service's specs alone decide, and no task or network
+    #: whether the node's record and the service's specs alone decide, and no task or network.  One
+    #: that reads the node's labels must be known to `control.inputs.is_judged_anew`
     is_static: bool = False
 
 

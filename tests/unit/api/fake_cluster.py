@@ -126,6 +126,9 @@ class FakeCluster:
         if not self.said.is_manager:
             raise NotManagerError(NOT_IN_SWARM)
 
+    def fork_work(self, _view: View) -> None:
+        return None
+
     def networks_here(self) -> tuple[PlaneNetwork, ...]:
         return self.here
 

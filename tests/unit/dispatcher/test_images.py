@@ -60,7 +60,7 @@ async def test_a_pre_pull_outlasts_a_moment_without_a_leader() -> None:
     store = SimpleNamespace(
         watch=lambda _: lambda: None, view=cluster.tables.view, now=lambda: cluster.now, write=write
     )
-    async with beside(PrePulls(store, pull_on, None).run()):
+    async with beside(PrePulls(store, pull_on, None, lambda _: None).run()):
         await asyncio.sleep(5)
     cluster.settle()
     assert images(cluster) == ["v2"]

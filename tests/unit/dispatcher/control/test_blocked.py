@@ -3,16 +3,19 @@
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
+from msgspec.structs import replace
 
 from swarmd.dispatcher.control.passes import control
 from swarmd.dispatcher.control.work_queue import WorkQueue
+from swarmd.explain.forecast import Forecast, compared
+from swarmd.model.cluster import Orchestration
 from swarmd.model.ids import NetworkID
 from swarmd.model.network import Network, NetworkSpec
 from swarmd.model.node import Availability
 from swarmd.model.reason import Cause
-from swarmd.model.settings import DEPENDS_ON
+from swarmd.model.settings import DEPENDS_ON, TAINTS
 from swarmd.model.task import TaskState
-from swarmd.store.entry import Delete, Kind, PutNetwork
+from swarmd.store.entry import Delete, Kind, PutCluster, PutNetwork, PutNode
 from tests.unit.dispatcher.cluster import GIB, Cluster, constraints, no_delay, spec
 from tests.unit.dispatcher.scheduler.helpers.place import reserved
 
@@ -61,6 +64,42 @@ def test_a_change_elsewhere_wakes_only_the_service_that_waits_for_room(cluster, 
     assert list_due_waiters(cluster) == ["for-room"]
 
 
+@pytest.mark.parametrize(
+    ("labels", "woken"),
+    [
+        ({"rack": "7"}, ["for-service", "for-room"]),
+        ({"zone": "b"}, ["for-service", "for-room"]),
+        ({"zone": "a"}, list(WAITERS)),
+    ],
+)
+def test_a_label_wakes_no_service_whose_constraints_it_leaves_unmet(cluster, labels, woken):
+    cluster.change_node("n1", labels=labels)
+    assert list_due_waiters(cluster) == woken
+
+
+def test_a_renewed_certificate_wakes_no_blocked_service(cluster):
+    cluster.commit(PutNode(record=replace(cluster.tables.node("n1"), certificate_serial="2")))
+    assert list_due_waiters(cluster) == ["for-room"]
+
+
+@pytest.mark.parametrize(
+    ("fields", "woken"),
+    [({"gossip_keys": (b"new",)}, []), ({"data_path_port": 7789}, list(WAITERS))],
+)
+def test_only_the_swarms_rules_wake_all_services(cluster, fields, woken):
+    cluster.commit(PutCluster(record=replace(cluster.tables.cluster, **fields)))
+    assert list_due_waiters(cluster) == woken
+
+
+def test_a_shorter_history_wakes_only_the_services_that_have_one(cluster):
+    end_a_task(cluster)
+    cluster.settle()
+    record = cluster.tables.cluster
+    shorter = replace(record.spec, orchestration=Orchestration(task_history_retention_limit=1))
+    cluster.commit(PutCluster(record=replace(record, spec=shorter)))
+    assert cluster.work_queue.take(cluster.tables, cluster.now).services == ("svc-other",)
+
+
 def test_a_label_starts_the_service_and_then_the_one_that_depends_on_it(cluster):
     cluster.change_node("n1", labels={"zone": "a"})
     cluster.settle()
@@ -79,7 +118,13 @@ SPECS = [
     spec(1, name="for-both", placement=IN_ZONE, resources=reserved(memory=6 * GIB)),
     spec(1, name="for-two", placement=IN_ZONE, labels={DEPENDS_ON: "for-room"}),
 ]
-VERBS = ("deploy", "deploy", "remove", "fail", "go", "label", "unlabel", "pause", "resume")
+LABELS = {
+    "label": {"zone": "a"},
+    "mislabel": {"zone": "b"},
+    "taint": {"zone": "a", TAINTS: "gpu"},
+    "unlabel": {},
+}
+VERBS = ("deploy", "deploy", "deploy", "remove", "fail", "go", "pause", "resume", *LABELS)
 
 
 def happen(cluster, verb, wanted, node):
@@ -93,21 +138,53 @@ def happen(cluster, verb, wanted, node):
             cluster.set_status(cluster.running(wanted.name)[0], TaskState.FAILED)
         case "go":
             cluster.agents()
-        case "label" | "unlabel":
-            cluster.change_node(node, labels={"zone": "a"} if verb == "label" else {})
+        case _ if verb in LABELS:
+            cluster.change_node(node, labels=LABELS[verb])
         case "pause" | "resume":
             availability = Availability.PAUSE if verb == "pause" else Availability.ACTIVE
             cluster.change_node(node, availability=availability)
     cluster.think()
 
 
-@given(
-    st.lists(
-        st.tuples(st.sampled_from(VERBS), st.sampled_from(SPECS), st.sampled_from(["n1", "n2"])),
-        min_size=10,
-        max_size=30,
-    )
+EVENTS = st.lists(
+    st.tuples(st.sampled_from(VERBS), st.sampled_from(SPECS), st.sampled_from(["n1", "n2"])),
+    min_size=10,
+    max_size=30,
 )
+
+
+def predict(cluster, work, *changes):
+    forecast = Forecast(cluster.tables.view(), cluster.now, work=work)
+    forecast.change(*changes)
+    list(forecast.run())
+    moves = compared(cluster.tables, forecast.view())
+    return {move.service: (sum(move.after.values()), move.waiting) for move in moves}
+
+
+def test_a_forecast_from_the_leaders_queue_examines_no_service_at_rest(cluster):
+    due = cluster.work_queue.fork().take(cluster.tables, cluster.now).services
+    assert due == ("svc-for-room",)
+
+
+def test_a_forecast_repeats_the_round_that_is_under_way(cluster):
+    cluster.change_node("n1", labels={"zone": "a"})
+    cluster.work_queue.take(cluster.tables, cluster.now)
+    assert predict(cluster, cluster.work_queue.fork())["for-label"] == (2, 0)
+
+
+@given(EVENTS)
+@settings(max_examples=25)
+def test_a_forecast_from_the_leaders_queue_ends_like_one_from_everything(events):
+    cluster = Cluster(2)
+    for event in events:
+        if event[1].task_template.resources is None:  # rivals for room are served in any order
+            happen(cluster, *event)
+    node = cluster.tables.node("n1")
+    label = PutNode(record=replace(node, spec=replace(node.spec, labels=LABELS["label"])))
+    assert predict(cluster, cluster.work_queue.fork(), label) == predict(cluster, None, label)
+
+
+@given(EVENTS)
 @settings(max_examples=60)
 def test_no_task_waits_that_a_look_at_everything_would_place(events):
     cluster = Cluster(2)
