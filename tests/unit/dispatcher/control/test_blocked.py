@@ -162,8 +162,8 @@ def predict(cluster, work, *changes):
 
 
 def test_a_forecast_from_the_leaders_queue_examines_no_service_at_rest(cluster):
-    due = cluster.work_queue.fork().take(cluster.tables, cluster.now).services
-    assert due == ("svc-for-room",)
+    cluster.work_queue = cluster.work_queue.fork()
+    assert list_due_waiters(cluster) == ["for-room"]
 
 
 def test_a_forecast_repeats_the_round_that_is_under_way(cluster):
