@@ -18,6 +18,7 @@ from urllib.parse import urlsplit
 
 from swarmd.errors import InvalidArgumentError, UnavailableError
 from swarmd.lib.api_tokens import SERVER_NAME, fingerprint, root_of
+from swarmd.lib.trust import make_context
 
 VARIABLE = "SWARMD_TOKEN"
 DEFAULT_PORT = 2376
@@ -97,10 +98,7 @@ def _verify(host: str, address: tuple[str, int], token_fingerprint: str) -> Serv
         matching_roots = [root for root in roots if fingerprint(root) == token_fingerprint]
         # Try the root that the token names, and then ("") the CAs that this machine trusts.
         for root in (*matching_roots[:1], ""):
-            context = ssl.create_default_context(cadata=root or None)
-            # A root that an operator has made may lack extensions that strict verification needs.
-            context.verify_flags &= ~ssl.VERIFY_X509_STRICT
-            server = Server(address, context, root)
+            server = Server(address, make_context(root), root)
             try:
                 server.connect().close()
             except ssl.SSLCertVerificationError as error:

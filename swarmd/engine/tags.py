@@ -31,6 +31,7 @@ from swarmd.errors import EngineError
 from swarmd.lib.decoding import UNREADABLE
 from swarmd.lib.printable import one_line
 from swarmd.lib.reading import up_to
+from swarmd.lib.trust import make_context
 from swarmd.ports import Seconds
 from swarmd.ports.registries import Manifest, RegistryError
 
@@ -173,7 +174,7 @@ def _read_login(auth: str) -> dict[str, str] | None:
 
 
 def _load_roots(host: str) -> ssl.SSLContext:
-    context = ssl.create_default_context()
+    context = make_context()
     for certificate in (_CERTIFICATES / host).glob("*.crt"):
         context.load_verify_locations(certificate)
     return context

@@ -24,6 +24,7 @@ password_cost  estimates the CPU time of a password's hash
 memo         caches results computed from immutable objects
 layered      cheap copies of large dicts and sets, and their differences
 env_comments  strips comments from the values in an env file
+trust        which certificates TLS clients accept
 releases     compares the versions of engines
 golang       parses durations, sizes, CPUs and command lines as Docker does
 gotemplate/  Go's text/template

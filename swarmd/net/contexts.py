@@ -10,6 +10,7 @@ import ssl
 from collections.abc import Mapping
 from itertools import chain
 
+from swarmd.lib.trust import make_context, relax
 from swarmd.linux.programs import in_memory
 from swarmd.ports import SINCE, Credentials, Peer, Timestamp
 
@@ -57,7 +58,7 @@ def web_context(credentials: Credentials) -> ssl.SSLContext:
 @functools.cache
 def public_context() -> ssl.SSLContext:
     """Return a context for HTTPS that trusts the host's CAs.  The first call blocks to read them."""
-    return ssl.create_default_context()
+    return make_context()
 
 
 def api_context(default: Credentials, named: Mapping[str, Credentials]) -> ssl.SSLContext:
@@ -127,8 +128,7 @@ def _as_name_sets(names: object) -> tuple[tuple[tuple[str, str], ...], ...]:
 
 def _configure(context: ssl.SSLContext, credentials: Credentials) -> None:
     context.minimum_version = ssl.TLSVersion.TLSv1_3
-    # A root that a user made with `openssl req -x509` lacks fields that strict mode requires.
-    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+    relax(context)
     # Expiry is checked by `ca.authorize` instead, so that an expired peer can still renew.
     context.verify_flags |= _NO_CHECK_TIME
     if credentials.trusted:

@@ -28,6 +28,7 @@ from josepy.jwk import JWK, JWKEC
 
 from swarmd import __version__
 from swarmd.lib.printable import one_line
+from swarmd.lib.trust import relax_libraries
 from swarmd.linux.ca_roots import find_roots
 from swarmd.ports import Seconds
 from swarmd.ports.acme import Account, AcmeError
@@ -249,6 +250,7 @@ def _read(client: ClientV2, url: str) -> requests.Response:
 @contextlib.contextmanager
 def _open_client(account: Account) -> Iterator[ClientV2]:
     """Yield a client for the account, and turn every failure in the block into an AcmeError."""
+    relax_libraries()
     with tempfile.NamedTemporaryFile("w") as roots:
         roots.write(account.roots)
         roots.flush()

@@ -26,6 +26,7 @@ from lexicon.client import Client
 from lexicon.config import ConfigResolver, DictConfigSource
 from lexicon.exceptions import AuthenticationError, ProviderNotAvailableError
 
+from swarmd.lib.trust import relax_libraries
 from swarmd.linux.ca_roots import find_roots
 from swarmd.ports.acme import AcmeError
 from swarmd.ports.dns_zones import DnsProvider, TxtRecord
@@ -52,6 +53,7 @@ def main() -> None:
     call = msgspec.json.decode(sys.stdin.buffer.read(), type=ProviderCall)
     if trusted := find_roots():  # else requests uses a list of its own
         os.environ["REQUESTS_CA_BUNDLE"] = trusted
+    relax_libraries()
     if getattr(sys, "frozen", False):
         # Lexicon lists its providers by pkgutil, which knows only Python's own finder of files.
         del sys.path_hooks[:-1]

@@ -83,7 +83,7 @@ IO = {
     "ingress.virtual_ips": "loop stale_flows",
     "keepalived": "check config connections process",
     "kept_logs": "gather keeper lines search",
-    "lib": "bell large_files tasks timeouts turns",
+    "lib": "bell large_files tasks timeouts trust turns",
     "linux": (
         "background ca_roots clock confinement core_dumps disk exec_guard log_files "
         "memory_files meters mounts patching peer_socket programs sandbox task_probes thread"

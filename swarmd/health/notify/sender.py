@@ -17,6 +17,7 @@ import apprise
 import requests
 
 from swarmd.health.notify.sending import FAILED, PARTLY
+from swarmd.lib.trust import relax_libraries
 from swarmd.linux.ca_roots import find_roots
 
 #: Apprise and requests give the cause of a failed connection only together with the whole address,
@@ -59,6 +60,7 @@ def main() -> None:
     address, message = json.load(sys.stdin)
     if ca_bundle := find_roots():  # by default, requests ignores the host's CA certificates
         os.environ["REQUESTS_CA_BUNDLE"] = ca_bundle
+    relax_libraries()
     complaints = _FailureCollector()
     logger = logging.getLogger("apprise")
     logger.addHandler(complaints)
