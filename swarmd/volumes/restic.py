@@ -160,25 +160,41 @@ class Restic:
         self, repository: Repository, *, skips_unreadable: bool = False
     ) -> Sequence[Snapshot]:
         """See `Archive`."""
-        lines: list[bytes] = []
-        args = ("snapshots", "--json", "--no-lock")
-        ended = await self._run_with_timeout(
-            repository, _LIST_TIMEOUT_S, *args, stdout=lines.append
-        )
+        ended, lines = await self._list(repository, "snapshots", "--json")
+        ids: list[str] | None = None
+        while damage := _find_fatal_damage(ended):
+            # restic 0.20 gives up at a damaged snapshot, unless it is asked for the others by id.
+            ids = ids or await self._list_snapshot_ids(repository)
+            damaged_id = next((one for one in ids if one.startswith(damage[1])), None)
+            if damaged_id is None:
+                break
+            _report_unreadable(repository, damaged_id, damage[2], skips=skips_unreadable)
+            ids.remove(damaged_id)
+            if not ids:
+                return []
+            ended, lines = await self._list(repository, "snapshots", "--json", *ids)
         if ended.status == _EXIT_MISSING:
             return []
         _raise_on_failure(repository, ended)
-        try:
-            _check_listing(repository, ended.errors)
-        except UnreadableSnapshotError as error:
-            if not skips_unreadable:
-                raise
-            log.warning("a list of backups is incomplete", extra={"reason": str(error)})
+        _check_listing(repository, ended.errors, skips=skips_unreadable)
         try:
             listed = msgspec.json.decode(b"".join(lines), type=list[_ListedSnapshot])
         except msgspec.DecodeError as error:
             raise ProgramError(f"restic's list of snapshots cannot be read: {error}") from error
         return sorted(map(_to_snapshot, listed), key=lambda snapshot: snapshot.at)
+
+    async def _list_snapshot_ids(self, repository: Repository) -> list[str]:
+        ended, lines = await self._list(repository, "list", "snapshots")
+        _raise_on_failure(repository, ended)
+        return b" ".join(lines).decode().split()
+
+    async def _list(self, repository: Repository, *args: str) -> tuple[programs.Ended, list[bytes]]:
+        """Run a command that only reads, and return its end and its output."""
+        lines: list[bytes] = []
+        ended = await self._run_with_timeout(
+            repository, _LIST_TIMEOUT_S, *args, "--no-lock", stdout=lines.append
+        )
+        return ended, lines
 
     async def save(
         self,
@@ -568,18 +584,35 @@ def _raise_on_failure(repository: Repository, ended: programs.Ended) -> None:
         raise ProgramError(text)
 
 
-def _check_listing(repository: Repository, errors: Sequence[str]) -> None:
-    """Raise if the listing is incomplete.  `restic snapshots` exits with 0 even then."""
+def _check_listing(repository: Repository, errors: Sequence[str], *, skips: bool) -> None:
+    """Raise if the listing is incomplete.  Before 0.20, `restic snapshots` exits with 0 even then."""
     text = "\n".join(errors)
     if match := re.search("could not load snapshots: (.*)", text):
         raise ProgramError(
             f"{repository.location} cannot be listed ({match[1]}): check the storage, and try again"
         )
     if match := re.search(r'Ignoring "(\w+)": (.*)', text):
-        raise UnreadableSnapshotError(
-            f"the file snapshots/{match[1]} of {repository.location} cannot be read ({match[2]}): "
-            "if it is damaged, replace it from a copy, or move it out of the repository"
-        )
+        _report_unreadable(repository, match[1], match[2], skips=skips)
+
+
+def _find_fatal_damage(ended: programs.Ended) -> re.Match[str] | None:
+    """Match the short id and the cause, if restic has failed for one snapshot's file."""
+    messages = (_parse_message(line.encode()) for line in ended.errors if ended.status)
+    text = "\n".join((message.error or message).message for message in messages)
+    return re.search(r"failed to load snapshot (\w+): (.*)", text)
+
+
+def _report_unreadable(
+    repository: Repository, snapshot_id: str, cause: str, *, skips: bool
+) -> None:
+    """Raise UnreadableSnapshotError, or only log it if the caller `skips` such snapshots."""
+    text = (
+        f"the file snapshots/{snapshot_id} of {repository.location} cannot be read ({cause}): "
+        "if it is damaged, replace it from a copy, or move it out of the repository"
+    )
+    if not skips:
+        raise UnreadableSnapshotError(text)
+    log.warning("a list of backups is incomplete", extra={"reason": text})
 
 
 def _parse_message(line: bytes) -> _Message:

@@ -307,10 +307,27 @@ def restore_volume(repository: Repository, snapshot_id: str, folder: Path) -> by
     return (target / "photo").read_bytes()
 
 
-@pytest.mark.parametrize("content", [b"", b"damaged"])
+def end_listings_at_damage(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Imitate restic 0.20, which fails with the error that earlier versions print and ignore."""
+    run = programs.run
+
+    async def run_strictly(argv, **options):
+        ended = await run(argv, **options)
+        for line in ended.errors:
+            if line.startswith("Ignoring ") and "snapshots" in argv:
+                error = {"message_type": "exit_error", "message": line.partition(": ")[2]}
+                return programs.Ended(1, [json.dumps(error)])
+        return ended
+
+    monkeypatch.setattr(programs, "run", run_strictly)
+
+
+@pytest.mark.parametrize(("content", "is_newer"), [(b"", False), (b"damaged", False), (b"", True)])
 def test_a_damaged_snapshot_is_named_and_stops_no_backup_or_restore(
-    tmp_path: Path, content: bytes
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, content: bytes, is_newer: bool
 ) -> None:
+    if is_newer:
+        end_listings_at_damage(monkeypatch)
     repository = created(tmp_path)
     damaged = Path(repository.location, "snapshots", save_volume(repository, tmp_path))
     damaged.write_bytes(content)
