@@ -18,8 +18,8 @@ OLDEST_API = ApiVersion(1, 41)
 #: The newest version that swarmd uses with an engine, and assumes for a client that names none.  It
 #: is that of Docker 28.3 to 28.5.
 NEWEST_API = ApiVersion(1, 51)
-#: The newest version that clients are offered, that of Docker 29.7.
-NEWEST_OFFERED_API = ApiVersion(1, 55)
+#: The newest version that clients are offered, that of Docker 29.10.
+NEWEST_OFFERED_API = ApiVersion(1, 57)
 
 
 #: A version must be shorter than this.  Longer numbers would not fit into a forwarded request, or

@@ -1,4 +1,4 @@
-"""What users ask for: the specs of services and tasks, in Docker's shape (Engine API 1.55).
+"""What users ask for: the specs of services and tasks, in Docker's shape (Engine API 1.57).
 
 Durations are in nanoseconds, memory in bytes, and CPU in billionths of a core.  `None` means that
 the user left a part out, and an empty struct that they sent it empty.  The API returns both as they

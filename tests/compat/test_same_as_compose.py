@@ -171,6 +171,7 @@ def test_every_key_is_compared() -> None:
     assert SERVICE_KEYS.keys() - KEYS.keys() - REFUSED.keys() == {
         "cgroupns_mode",
         "pre_start",
+        "umask",
         "volume_driver",
     }
 

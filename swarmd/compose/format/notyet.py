@@ -7,7 +7,7 @@ name the file.  When you implement one of these features, remove its check here.
 
 from swarmd.compose import model
 from swarmd.compose.errors import NotYetError
-from swarmd.compose.format.schema import REFUSED
+from swarmd.compose.format.schema import REFUSED, is_set
 from swarmd.compose.load import Loaded
 from swarmd.compose.reading.document import Place
 
@@ -25,7 +25,7 @@ def refuse_not_yet(loaded: Loaded) -> None:
 
 def _refuse_service(loaded: Loaded, name: str, service: model.Service) -> None:
     for key, why in REFUSED.items():
-        if loaded.is_compose and service.get(key):
+        if loaded.is_compose and is_set(service.get(key)):
             raise NotYetError(loaded.place("services", name, key).refusal(why), key)
     if "config" in service.get("credential_spec", {}):
         at = loaded.place("services", name, "credential_spec", "config")

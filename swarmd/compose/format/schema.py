@@ -54,8 +54,14 @@ REFUSED = {
     "models": "a swarm has no model runner: run the model as a service",
     "pre_start": "run these steps as a job, and name it in `depends_on`",
     "provider": "a swarm runs only containers: name an `image`",
+    "umask": "set it in the entrypoint, as in `sh -c 'umask 027 && exec PROGRAM'`",
     "use_api_socket": "mount the socket in `volumes`",
 }
+
+
+def is_set(value: object) -> bool:
+    """Whether a key of `REFUSED` asks for something.  A umask of 0 does."""
+    return bool(value) or (value == 0 and value is not False)
 
 
 def _ignored(why: str) -> shapes.Shape:
@@ -90,7 +96,7 @@ def _refused(key: str) -> shapes.Shape:
 
     @accepts(lambda: {"description": f"Not supported: {REFUSED[key]}."})
     def read(value: Json, at: Place) -> Json:
-        return noted(value, at) if value else plain(value)
+        return noted(value, at) if is_set(value) else plain(value)
 
     return _compose_only(read, noted)
 
@@ -241,6 +247,7 @@ _SERVICE_NETWORKS: shapes.Shape = named(
                 "mac_address": _ignored(_SWARM_CHOOSES_ADDRESSES),
                 "interface_name": _ignored("interfaces are named by the swarm"),
                 "priority": _ignored("networks are joined in the order of their names"),
+                "use_service_name_alias": _ignored("a service's name always resolves"),
                 "gw_priority": _ignored("the gateway is chosen by the swarm"),
             }
         )
@@ -413,6 +420,7 @@ SERVICE_KEYS: Mapping[str, shapes.Shape] = {
     "tmpfs": _compose_only(shapes.strings, _translated),
     "tty": boolean,
     "ulimits": named(_ulimit),
+    "umask": _refused("umask"),
     "use_api_socket": _refused("use_api_socket"),
     "user": text,
     "oom_score_adj": integer,
@@ -479,12 +487,24 @@ _CONFIG = fields(
     keeps=("content",),
 )
 
+
+def _jobs(value: Json, at: Place) -> Json:
+    """Refuse Compose's jobs: a project without them would silently miss its scheduled runs."""
+    if value:
+        raise at.error(
+            "swarmd runs a job as a service: move it to `services`, with `deploy.mode: "
+            "replicated-job`, and give its schedule in the label swarmd.schedule"
+        )
+    return plain(value)
+
+
 #: A whole file.
 FILE = fields(
     {
         "version": _compose_only(shapes.text_or_number, text),
         "name": _compose_only(text, _ignored("the stack is named on the command line")),
         "include": _includes,
+        "jobs": accepts(lambda: {"description": "Not supported: write a job as a service."})(_jobs),
         "services": named(SERVICE),
         "networks": named(or_null(_NETWORK)),
         "volumes": named(or_null(_VOLUME)),

@@ -338,8 +338,8 @@ async def test_a_client_that_falls_silent_in_the_middle_of_a_body_is_told(
 @pytest.mark.parametrize(
     ("path", "version"),
     [
-        ("/services/web/update", (1, 55)),
-        ("/swarmd/plan", (1, 55)),
+        ("/services/web/update", (1, 57)),
+        ("/swarmd/plan", (1, 57)),
         ("/v1.41/services/web/update", (1, 41)),
     ],
 )

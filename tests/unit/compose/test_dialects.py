@@ -221,6 +221,17 @@ def test_a_blank_file_adds_nothing_to_a_project(blank: str) -> None:
         load([base, extras], {})
 
 
+def test_a_job_of_compose_is_refused_with_the_way_to_write_it() -> None:
+    job = "jobs: {dump: {image: x, triggers: {schedule: ['0 * * * *']}}}"
+    with pytest.raises(ComposeError, match=r"0.yml:2: .*replicated-job.*swarmd.schedule"):
+        read(f"services: {{web: {{image: x}}}}\n{job}")
+
+
+def test_a_service_keeps_its_name_although_the_file_drops_that_alias() -> None:
+    (note,) = read(service("networks: {default: {use_service_name_alias: false}}")).notes
+    assert "use_service_name_alias" in str(note)
+
+
 def test_the_hosts_namespaces_and_other_runtimes_need_their_grants() -> None:
     found = read(service("pid: host\nipc: host\nruntime: nvidia"))
     with pytest.raises(ComposeError, match=r"runtime: no node allows it.*--allow runtime=nvidia"):
@@ -236,6 +247,8 @@ def test_the_hosts_namespaces_and_other_runtimes_need_their_grants() -> None:
         "post_start: [{user: a}]",
         "pre_stop: [{command: a, working_dir: here}]",
         "pre_start: [{command: a}]",
+        "umask: 0",
+        "umask: '027'",
         "network_mode: container:a",
         "network_mode: none\nnetworks: [default]",
         "network_mode: service:a",

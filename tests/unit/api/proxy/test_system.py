@@ -34,7 +34,7 @@ async def test_a_ping_tells_version_and_swarm(
                 for name in ("Swarm", "Api-Version", "Builder-Version", "Ostype", "Server")
             } == {
                 "Swarm": state,
-                "Api-Version": "1.55",
+                "Api-Version": "1.57",
                 "Builder-Version": "2",
                 "Ostype": "linux",
                 "Server": "Docker/28.5.2 (linux)",
@@ -139,9 +139,9 @@ async def test_version_tells_the_version_that_is_offered_here(
     engine.on("GET /version", lambda: says(msgspec.json.encode(document)))
     async with client.get("/version") as answer:
         said = await answer.json()
-    assert (said["Version"], said["ApiVersion"], said["MinAPIVersion"]) == ("30.0", "1.55", "1.44")
+    assert (said["Version"], said["ApiVersion"], said["MinAPIVersion"]) == ("30.0", "1.57", "1.44")
     assert said["Components"] == [
-        {"Name": "Engine", "Details": {"ApiVersion": "1.55", "Os": "linux"}},
+        {"Name": "Engine", "Details": {"ApiVersion": "1.57", "Os": "linux"}},
         {"Name": "runc", "Details": {}},
         {"Name": "swarmd", "Version": "0.0.1"},
     ]
