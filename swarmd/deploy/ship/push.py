@@ -4,6 +4,7 @@ It calls the engine's API and not `docker push`, whose arguments every local use
 """
 
 import contextlib
+import ipaddress
 import json
 import re
 import socket
@@ -67,10 +68,26 @@ def _check_loopback(host: str, receiver: Receiver) -> None:
     """
     with contextlib.suppress(SwarmError, OSError):  # there is no such image
         Client(host, _PROBE_TIMEOUT_S).get(f"/distribution/{receiver.repository}:{_TAG}/json")
-    if not receiver.is_reached:
+    if receiver.is_reached:
+        return
+    if _refuses_plain_loopback(host):
         raise PreconditionError(
-            "your engine does not reach this command's loopback, as with Docker Desktop or rootless Docker"
+            "your engine refuses a plain registry on the loopback: add 127.0.0.0/8 to "
+            "insecure-registries in its daemon.json"
         )
+    raise PreconditionError(
+        "your engine does not reach this command's loopback, as with Docker Desktop or rootless Docker"
+    )
+
+
+def _refuses_plain_loopback(host: str) -> bool:
+    """From Engine 29.10 on, a user's insecure registries replace the default one."""
+    try:
+        registries = Client(host, _PROBE_TIMEOUT_S).get("/info").get("RegistryConfig") or {}
+    except (SwarmError, OSError):
+        return False
+    ranges = map(ipaddress.ip_network, registries.get("InsecureRegistryCIDRs") or ())
+    return not any(ipaddress.ip_address("127.0.0.1") in insecure for insecure in ranges)
 
 
 def _remove_stale_tags(engine: Client, warn: Callable[[str], None]) -> None:

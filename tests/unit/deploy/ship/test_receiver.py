@@ -104,3 +104,14 @@ def test_an_engine_elsewhere_is_not_asked_to_push(
     monkeypatch.setattr("sys.platform", platform)
     with contextlib.ExitStack() as cleanup, pytest.raises(PreconditionError, match=reason):
         fetch_layers(f"{scheme}://{tmp_path}/absent", "id", LAYERS, 1, cleanup, warn=pytest.fail)
+
+
+@pytest.mark.parametrize(
+    ("ranges", "reason"),
+    [(["10.0.0.0/8"], "add 127.0.0.0/8"), (["::1/128", "127.0.0.0/8"], "does not reach")],
+)
+def test_an_engine_that_wants_tls_on_the_loopback_gets_its_cure(monkeypatch, ranges, reason):
+    info = {"RegistryConfig": {"InsecureRegistryCIDRs": ranges}}
+    monkeypatch.setattr("swarmd.deploy.ship.push.Client.get", lambda *_: info)
+    with contextlib.ExitStack() as cleanup, pytest.raises(PreconditionError, match=reason):
+        fetch_layers("unix:///absent", "id", LAYERS, 1, cleanup, warn=pytest.fail)
