@@ -16,7 +16,12 @@ from swarmd.model.node import Node
 from swarmd.model.receiver import Severity
 from swarmd.model.service import Service
 from swarmd.model.settings import BACKUP
-from swarmd.model.storage.credentials import LASTING_KEYS, format_key_command, is_key_refusal
+from swarmd.model.storage.credentials import (
+    LASTING_KEYS,
+    OTHER_REFUSALS,
+    format_key_command,
+    is_key_refusal,
+)
 from swarmd.model.storage.operation import Action, Backup, Operation, operation_id
 from swarmd.ports import Crypto, Timestamp
 from swarmd.routes.dns_settings import find_refusals
@@ -261,7 +266,9 @@ def find_closed_repositories(view: View) -> Iterator[Problem]:
 
 def _describe_closed_location(view: View, cause: str) -> Problem:
     if is_key_refusal(location_of(view), cause):
-        advice = f"Export new keys as {' and '.join(LASTING_KEYS)} first"
+        advice = (
+            f"{OTHER_REFUSALS}. Otherwise export new keys as {' and '.join(LASTING_KEYS)} first"
+        )
         command = format_key_command(location_of(view))
     else:
         advice = 'See "A repository that cannot be opened" in the manual\'s page on backups'

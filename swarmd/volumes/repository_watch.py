@@ -44,6 +44,9 @@ log = logging.getLogger(__name__)
 #: The time between two rounds of probes.  A failure must become known within a minute, so this,
 #: `_CONFIRMATION_DELAY_S` and one probe have to fit into that minute.
 _INTERVAL_S: Seconds = 30.0
+#: The same for a bucket that answers.  A round makes up to 11 requests, so a day has 1,600 at most,
+#: and the smallest known free quota is 2,500.
+_BUCKET_INTERVAL_S: Seconds = 600.0
 #: The time after which a new failure is probed again, before it is stored.
 _CONFIRMATION_DELAY_S: Seconds = 15.0
 #: A probe waits as long as a backup does, so that slow storage is not mistaken for lost storage.
@@ -80,9 +83,21 @@ class RepositoryWatch:
                 started_at = self._clock()
                 await self._run_round()
                 if location_of(self._store.glance()):
-                    await asyncio.sleep(max(started_at + _INTERVAL_S - self._clock(), 0))
+                    await self._pause(started_at)
                 else:
                     await settings_changed.wait()
+
+    async def _pause(self, started_at: Seconds) -> None:
+        """Wait for the next round.  Other keys or another location end a bucket's long pause."""
+        await asyncio.sleep(max(started_at + _INTERVAL_S - self._clock(), 0))
+        while self._clock() < started_at + _BUCKET_INTERVAL_S and self._is_healthy_bucket():  # noqa: ASYNC110
+            await asyncio.sleep(_INTERVAL_S)
+
+    def _is_healthy_bucket(self) -> bool:
+        view = self._store.glance()
+        has_opened = find_access(view) == self._opened_access
+        is_failing = _STATE in find_repository_failures(view)
+        return location_of(view).startswith("s3:") and has_opened and not is_failing
 
     async def _run_round(self) -> None:
         view = self._store.view()

@@ -22,6 +22,8 @@ REGION = "AWS_DEFAULT_REGION"
 LASTING_KEYS = (KEY_ID, "AWS_SECRET_ACCESS_KEY")
 #: These are issued together, and so are replaced together.
 _KEYS = (*LASTING_KEYS, SESSION_TOKEN)
+#: A probe's 403 has no text, so these causes look like refused keys.
+OTHER_REFUSALS = "A wrong clock, or a cap on the bucket's requests or size, is refused alike"
 #: Only these variables are allowed, because another could make restic run a program.
 _VARIABLES = (PASSWORD, *_KEYS, REGION)
 #: A worker gets a password that is derived from this one, and could brute-force a short original.
@@ -169,6 +171,6 @@ def add_key_advice(location: str, problem: str) -> str:
     if not is_key_refusal(location, problem):
         return problem
     return (
-        f"{problem.rstrip('.')}. To give the swarm new keys, export {' and '.join(LASTING_KEYS)}, "
-        f"and run `{format_key_command(location)}`"
+        f"{problem.rstrip('.')}. {OTHER_REFUSALS}. To give the swarm new keys, "
+        f"export {' and '.join(LASTING_KEYS)}, and run `{format_key_command(location)}`"
     )

@@ -8,6 +8,7 @@ import pytest
 
 from swarmd.errors import ProgramError
 from swarmd.sim.fakes.volumes import SimArchive
+from swarmd.volumes import repository_watch
 from swarmd.volumes.repository import find_repository_failures, find_secret_name
 from tests.unit.protection.conftest import DB, PROTECT, WEB, Blog
 
@@ -15,6 +16,12 @@ pytestmark = pytest.mark.slow
 
 BUCKET = PROTECT.split()[-1]
 NOTICE_S = 60
+BUCKET_INTERVAL_S = repository_watch._BUCKET_INTERVAL_S
+
+
+@pytest.fixture(autouse=True)
+def _probe_as_often_as_a_folder(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(repository_watch, "_BUCKET_INTERVAL_S", 0)
 
 
 @pytest.fixture
@@ -115,6 +122,18 @@ def test_probes_are_few_and_only_news_is_written(
     blog.user.wait(NOTICE_S)
     assert not passwords_tried
     assert blog.view.cluster.repository_failures is None
+
+
+def test_a_healthy_bucket_is_probed_every_ten_minutes(
+    alone: Blog, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(repository_watch, "_BUCKET_INTERVAL_S", BUCKET_INTERVAL_S)
+    alone.user.wait(NOTICE_S)
+    alone.world.storage.revoke_keys()
+    alone.user.wait(480)
+    assert not find_repository_failures(alone.view)
+    alone.user.wait(180)
+    assert find_repository_failures(alone.view)
 
 
 def test_a_storage_that_hangs_and_a_changed_password_are_noticed(

@@ -62,4 +62,5 @@ def test_keys_bring_no_other_variable(wrong: dict[str, str]) -> None:
 def test_only_refused_keys_get_the_advice(cause: str, is_of_keys: bool) -> None:
     command = f"`swarmd protect --backup-to {BUCKET}`"
     assert (command in add_key_advice(BUCKET, cause)) == is_of_keys
+    assert ("wrong clock" in add_key_advice(BUCKET, cause)) == is_of_keys
     assert add_key_advice("/backups", cause) == cause
