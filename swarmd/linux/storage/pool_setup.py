@@ -52,6 +52,8 @@ _FILE_OPTIONS = f"loop,nodiscard,X-fstrim.notrim,{_OPTIONS}"
 _DEVICE_OPTIONS = f"{_OPTIONS},x-systemd.device-timeout=20s"
 _SCRUB_END_TRIES = 20
 _PATH = "/usr/sbin:/usr/bin:/sbin:/bin"
+#: The unit of `st_blocks`.
+_STAT_BLOCK_BYTES = 512
 
 
 def check_programs() -> None:
@@ -74,11 +76,21 @@ def create_in_file(engine_root: Path, size_bytes: int, *, grows: bool = False) -
     with contextlib.ExitStack() as undo:
         undo.callback(file.unlink)
         allocate(file, size_bytes)
+        _check_reserved(file, size_bytes)
         label = ("--label", GROWING_LABEL) if grows else ()
         _run("mkfs.btrfs", "--nodiscard", *label, file)
         _mount(engine_root, str(file), _FILE_OPTIONS)
         undo.pop_all()
     bypass_page_cache(engine_root / POOL_NAME)
+
+
+def _check_reserved(file: Path, size_bytes: int) -> None:
+    """Refuse a sparse file, as ZFS makes one.  The pool would promise room that the disk may lack."""
+    if file.stat().st_blocks * _STAT_BLOCK_BYTES < size_bytes:
+        raise PreconditionError(
+            f"the file system of {file.parent} reserves no room for a file, as ZFS does not: give "
+            "the pool a device, such as a zvol, with `swarmd volume pool create DEVICE`"
+        )
 
 
 def _check_device(device: Path) -> None:

@@ -574,3 +574,10 @@ async def test_dropped_logs_are_free_space_at_once(hosts: tuple[Host, Host]) -> 
         before = allocate(disk / "data", shutil.disk_usage(disk).free - (60 << 20))
         await files.delete(["old.gz"])
     assert shutil.disk_usage(disk).used < before - (7 << 20)
+
+
+def test_a_file_system_that_reserves_nothing_gets_no_pool_in_a_file(tmp_path, monkeypatch) -> None:
+    monkeypatch.setattr(pool_setup, "allocate", os.truncate)  # as on ZFS
+    with pytest.raises(PreconditionError, match="zvol"):
+        pool_setup.create_in_file(tmp_path, GIB)
+    assert list(tmp_path.iterdir()) == []
