@@ -13,6 +13,7 @@ from typing import Any, NamedTuple
 from swarmd.errors import AmbiguousError, ConflictError, NotFoundError, UnavailableError
 from swarmd.lib.printable import one_line
 from swarmd.model.ids import NodeID
+from swarmd.model.node import NodeState
 from swarmd.model.task import Task
 from swarmd.store import find
 from swarmd.store.entry import Kind
@@ -69,9 +70,15 @@ def matches(view: View, inventory: Inventory, reference: str) -> list[Match]:
         return named
     if len(reference) < _SHORTEST_PREFIX:
         task = of_task(find.find_container(view, reference))
-        # "db" may be a name on a silent node.
-        return named or ([task] if task and not inventory.silent else [])
+        # "db" may be a name on a silent node.  And it is no cause to call a node that is down.
+        is_meant = task and not inventory.silent and not _is_down(view, task.node_id)
+        return named or ([task] if task and is_meant else [])
     return list(dict.fromkeys((*named, *_match_prefix(view, inventory, reference))))
+
+
+def _is_down(view: View, node_id: NodeID) -> bool:
+    node = view.node(node_id)
+    return node is None or node.status.state is NodeState.DOWN
 
 
 def _match_prefix(view: View, inventory: Inventory, prefix: str) -> Iterator[Match]:

@@ -9,7 +9,7 @@ import pytest
 
 from swarmd.api.proxy.container_lookup import Inventory, matches
 from swarmd.model.ids import Version
-from swarmd.model.node import EngineDescription, NodeDescription
+from swarmd.model.node import EngineDescription, NodeDescription, NodeState, NodeStatus
 from swarmd.store.apply import apply
 from swarmd.store.entry import PutNode, PutTask
 from tests.unit.api.parts import Swarm
@@ -162,6 +162,13 @@ def test_two_letters_mean_no_task_while_a_node_may_have_that_name(managing: Swar
 
     assert found() == [FAR]
     assert found("n3") == []
+
+
+def test_two_letters_mean_no_task_of_a_node_that_is_down(managing: Swarm) -> None:
+    """`swarmd exec db` asks for a container `db` first, also after the database's host has died."""
+    dead = msgspec.structs.replace(node("n2"), status=NodeStatus(state=NodeState.DOWN))
+    apply(managing.records, Version(2), entry(PutNode(record=dead)))
+    assert matches(managing.view(), Inventory(containers={}), "ff") == []
 
 
 async def test_a_node_is_asked_in_a_version_that_its_upgraded_engine_accepts(
