@@ -364,12 +364,14 @@ def _encode_matching(call: Call, filters: Filters, *, with_status: bool) -> Iter
 
 
 def _list_candidates(view: View, filters: Filters) -> Iterable[Service]:
-    """Return the services of the stack that the filters name, or else all."""
+    """Return the services of the stack that the filters name, or else those with their prefixes."""
     for label in filters.get("label", ()):
         name, _, stack = label.partition("=")
         if name == NAMESPACE_LABEL and stack:
             return view.services_in(stack)
-    return view.services().values()
+    ids, names = (tuple(filters.get(key) or ("",)) for key in ("id", "name"))
+    services = view.services().values()
+    return [one for one in services if one.id.startswith(ids) and one.name.startswith(names)]
 
 
 def _show_cached(view: View, service: Service) -> ShownService:

@@ -10,6 +10,7 @@ from collections.abc import Iterable, Iterator, Sequence
 import msgspec
 
 from swarmd.dataplane.overlay.subnet_conflicts import link_networks
+from swarmd.lib.memo import Memo
 from swarmd.model.networking.devices import BRIDGE_PREFIX, CONTAINER_BRIDGE, PEER_TABLE, TUNNEL
 from swarmd.model.node import MOST_OTHER_ADDRESSES
 from swarmd.ports import Link, Route
@@ -21,7 +22,7 @@ _MAX_ROUTES = 256
 _SUMMARY_PREFIX_LENGTHS = (24, 20, 16, 12, 8, 0)
 
 
-class Host(msgspec.Struct, frozen=True, kw_only=True):
+class Host(msgspec.Struct, frozen=True, kw_only=True, weakref=True):
     """A snapshot of the host's links, routes and name servers."""
 
     links: Sequence[Link] = ()
@@ -70,16 +71,18 @@ def routed(host: Host) -> Iterator[ipaddress.IPv4Network]:
             yield ipaddress.IPv4Network(server)
 
 
+@Memo  # each ping asks for the warnings of all networks
+def _list_distant(host: Host) -> list[ipaddress.IPv4Network]:
+    """Return what the host reaches, apart from the subnets of its own links."""
+    link_subnets = {network for link in host.links for network in link_networks(link)}
+    return [destination for destination in routed(host) if destination not in link_subnets]
+
+
 def hidden(name: str, subnets: Iterable[str], host: Host) -> str:
     """Return a warning if the network hides a route or name server from its containers, or ""."""
-    link_subnets = {network for link in host.links for network in link_networks(link)}
     for subnet in map(ipaddress.ip_network, subnets):
-        for destination in routed(host):
-            if (
-                destination not in link_subnets
-                and subnet.version == 4
-                and destination.overlaps(subnet)
-            ):
+        for destination in _list_distant(host):
+            if subnet.version == 4 and destination.overlaps(subnet):
                 return (
                     f"WARNING: a container in network {name} does not reach all of {destination}: the "
                     f"network has {subnet}; choose another --subnet, or init the swarm with another "
