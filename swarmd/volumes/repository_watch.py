@@ -172,10 +172,11 @@ class RepositoryWatch:
     async def _probe_state(self, view: View) -> str:
         access = find_access(view)
         tries_password = access != self._opened_access or self._clock() >= self._password_due_at
+        due_at = self._clock() + _PASSWORD_INTERVAL_S - _INTERVAL_S / 2  # at the nearest round
         problem = await self._probe(view, _STATE, tries_password=tries_password)
         if tries_password and not problem:
             self._opened_access = access
-            self._password_due_at = self._clock() + _PASSWORD_INTERVAL_S
+            self._password_due_at = due_at
         return problem
 
     async def _probe(self, view: View, service: str, *, tries_password: bool) -> str:
