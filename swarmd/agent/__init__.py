@@ -40,6 +40,7 @@ These modules act:
     pulls        pulls images
     node_local   creates node-local networks
     files        fetches secrets and configs, and keeps them on a file system in memory
+    hosts_files  writes the files that tasks mount as /etc/hosts
     folders/     brings a project's files into their volumes
     inheritance  gives a project's task the files that its predecessor wrote outside volumes
     observe      follows the engine's events and health

@@ -44,6 +44,7 @@ from swarmd.agent.actions import (
 )
 from swarmd.agent.files import TaskFiles, fills_in_secrets
 from swarmd.agent.folders.local import LocalFolders
+from swarmd.agent.hosts_files import HostsFiles
 from swarmd.agent.masking import has_text
 from swarmd.agent.node_local import LocalNetworks
 from swarmd.agent.orders import Order
@@ -66,7 +67,7 @@ from swarmd.model.task import Task
 from swarmd.ports import Engine, Seconds
 from swarmd.wire.container import ContainerHost, ContainerRequest, container_request, hosts_text
 from swarmd.wire.container_options import exec_request
-from swarmd.wire.hosts_file import uses_host_gateway
+from swarmd.wire.hosts_file import LOCALHOST_LINE, uses_host_gateway
 from swarmd.wire.task_networks import TaskNetworks
 from swarmd.wire.templates import without_values
 from swarmd.wire.volumes import volume_conflict
@@ -246,6 +247,10 @@ class Executor:
             case _:
                 assert_never(action)
 
+    @property
+    def _hosts_files(self) -> HostsFiles:
+        return HostsFiles(self._engine, self._files.get_engine_info())
+
     async def _dispatch(self, order: Order) -> Outcome:
         action = order.action
         match action:
@@ -272,7 +277,7 @@ class Executor:
                 return _HOST_UNKNOWN
             gateways = await self._engine.list_host_gateways() if uses_host_gateway(spec) else ()
             text = hosts_text(action.hosts_of, spec, host, container_id, gateways)
-            await self._files.write_hosts(task_id, text)
+            await self._hosts_files.write(task_id, text)
         if self._before_start:
             await self._before_start(container_id)
         async with self._guard_start(container_id):
@@ -290,10 +295,7 @@ class Executor:
         engine = self._engine
         match action:
             case Inspect(reference=reference):
-                container = await engine.inspect_container(reference)
-                if container and container.has_hosts_file and container.status == "exited":
-                    await self._files.replace_lost_hosts(TaskID(order.key))
-                return Inspected(container=container)
+                return Inspected(container=await engine.inspect_container(reference))
             case Start():
                 return await self._start(action, TaskID(order.key), order.spec)
             case Signal(container_id=container_id, signal=signal):
@@ -415,7 +417,7 @@ class Executor:
             action.networks,
             image=image or action.image,
             files_at=action.files_at,
-            hosts_at=self._files.locate_hosts(action.task.id),
+            hosts_at=self._hosts_files.locate(action.task.id),
             secrets=await self._files.for_variables(action.task, action.spec),
         )
         for mount in request.volumes:
@@ -431,7 +433,7 @@ class Executor:
             if operation and operation != action.spec.labels.get(OPERATION_LABEL):
                 raise PreconditionError(describe_incoming_mount(name))
         if request.has_hosts_file:
-            await self._files.write_hosts(action.task.id, "")
+            await self._hosts_files.write(action.task.id, LOCALHOST_LINE)
         warnings = list(request.warnings)
         # Create the task's node-local networks, and keep them until the container exists.
         async with self._networks.local.standing(request.node_local):

@@ -3,8 +3,6 @@
 Each task with secrets or configs has its own folder while its container exists.  The folder's
 content never changes, because a secret's data and a task's references are immutable.  So a
 restarted daemon reuses the folder without asking a manager.
-
-A task whose /etc/hosts swarmd writes (`wire.hosts_file`) has a second folder for that file.
 """
 
 import logging
@@ -32,7 +30,6 @@ from swarmd.model.spec import ContainerSpec, ServiceSpec
 from swarmd.model.task import Task
 from swarmd.ports import Engine, EngineInfo, MemoryFile, MemoryFiles
 from swarmd.wire.container import ContainerHost, template_fields
-from swarmd.wire.hosts_file import FILE_NAME, get_folder_owner, name_hosts_folder
 from swarmd.wire.payload_files import PayloadFile, contents, payload_files
 
 log = logging.getLogger(__name__)
@@ -41,11 +38,11 @@ log = logging.getLogger(__name__)
 Fetch = Callable[[TaskID, str, str], Awaitable[PayloadData]]
 
 ROOTLESS = (
-    "the engine runs without root's rights and cannot read the secrets and configs that swarmd keeps "
-    "for containers: run dockerd as root on this node, or keep such services off it by a constraint"
+    "the engine runs without root's rights and cannot read the secrets and other files that swarmd "
+    "keeps for containers: run dockerd as root on this node, or keep such services off it by a constraint"
 )
 UNSEEN = (
-    "the engine does not see the files that swarmd keeps for containers in {}: run "
+    "the engine does not see the secrets and configs that swarmd keeps for containers in {}: run "
     "swarmd and dockerd on one host, neither in a container nor with a mount namespace of its own"
 )
 
@@ -66,9 +63,7 @@ class TaskFiles:
         Raises UnavailableError if no manager can supply them now.  Any other SwarmError or OSError
         means that the task cannot get them.
         """
-        info = self._get_engine_info()
-        assert info is not None, "the host's facts exist only once the engine has answered"
-        uid, gid = container_root(info)
+        uid, gid = container_root(self.get_engine_info())
         if not await self._memory.has(task.id):
             container = spec.task_template.container_spec or ContainerSpec()
             references = payload_files(container)
@@ -90,37 +85,11 @@ class TaskFiles:
             await self._memory.write(task.id, files, uid=uid, gid=gid)
         return self._memory.path(task.id)
 
-    def locate_hosts(self, task_id: TaskID) -> str:
-        """Return the path of the folder into which `write_hosts` writes."""
-        return self._memory.path(name_hosts_folder(task_id))
-
-    async def write_hosts(self, task_id: TaskID, text: str) -> None:
-        """Write the /etc/hosts of a container that has not started.  Raises SwarmError."""
+    def get_engine_info(self) -> EngineInfo:
+        """Return the facts of the engine, which must have answered."""
         info = self._get_engine_info()
         assert info is not None, "the host's facts exist only once the engine has answered"
-        uid, gid = container_root(info)
-        file = MemoryFile(name=FILE_NAME, data=text.encode(), uid=uid, gid=gid, mode=0o644)
-        try:
-            await self._memory.write(name_hosts_folder(task_id), [file], uid=uid, gid=gid)
-        except OSError as error:
-            raise PreconditionError(
-                f"this node cannot keep the task's /etc/hosts in memory: {error}; swarmd needs "
-                "free memory and the privilege to mount"
-            ) from error
-
-    async def replace_lost_hosts(self, task_id: TaskID) -> None:
-        """Give an ended container an empty /etc/hosts, if a reboot has taken its own.
-
-        The engine copies nothing out of a container that lacks the source of a mount.
-        """
-        try:
-            if not await self._memory.has(name_hosts_folder(task_id)):
-                await self.write_hosts(task_id, "")
-        except (OSError, PreconditionError) as error:
-            log.warning(
-                "`docker cp` will fail for an ended task",
-                extra={"task": task_id, "reason": str(error)},
-            )
+        return info
 
     async def assign_private_secrets(
         self, engine: Engine, task_id: TaskID, spec: ServiceSpec, container_id: str
@@ -190,21 +159,19 @@ class TaskFiles:
 
     async def explained(self, task: Task, refusal: EngineError) -> EngineError:
         """Return a clearer error if the engine did not find the task's files, or else `refusal`."""
-        for name in (name_hosts_folder(task.id), task.id):  # The second begins the first.
-            folder = self._memory.path(name)
-            if f"does not exist: {folder}" not in refusal.message:
-                continue
-            if not await self._memory.has(name):
-                return EngineError(0, f"{folder} was removed")  # it will be written again
-            return EngineError(refusal.status, UNSEEN.format(folder))
-        return refusal
+        folder = self._memory.path(task.id)
+        if f"does not exist: {folder}" not in refusal.message:
+            return refusal
+        if not await self._memory.has(task.id):
+            return EngineError(0, f"{folder} was removed")  # it will be fetched again
+        return EngineError(refusal.status, UNSEEN.format(folder))
 
     async def sweep(self, is_needed: Callable[[TaskID], bool]) -> None:
         """Remove the folders that no task needs any more.  Raises OSError."""
         for folder in await self._memory.list():
-            if not is_needed(get_folder_owner(folder)):
+            if not is_needed(TaskID(folder)):
                 await self._memory.remove(folder)
-                log.debug("removed a task's files", extra={"task": folder})
+                log.debug("removed a task's secrets and configs", extra={"task": folder})
 
 
 async def read_secrets(memory: MemoryFiles, task_id: TaskID, spec: ServiceSpec) -> dict[str, bytes]:

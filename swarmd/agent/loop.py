@@ -32,6 +32,7 @@ from swarmd.agent.files import TaskFiles
 from swarmd.agent.folders.downloads import Downloads
 from swarmd.agent.folders.local import LocalFolders
 from swarmd.agent.homes import HomeMemory
+from swarmd.agent.hosts_files import HostsFiles
 from swarmd.agent.inheritance import Inheritance
 from swarmd.agent.leases import LeaseKeeper
 from swarmd.agent.local import Local, container_spec
@@ -441,14 +442,16 @@ class Agent:
             self._wakeup.ring()
 
     async def _sweep_loop(self, worker: Worker, files: TaskFiles) -> None:
-        """Remove unused secrets and configs, including those of an earlier process."""
+        """Remove the unused files of tasks, including those of an earlier process."""
         while True:
             await self._sweep_wakeup.wait()
             try:
                 await files.sweep(worker.needs_files)
+                if info := self._watch.info:
+                    await HostsFiles(self._ports.engine, info).sweep(worker.needs_files)
             except OSError as error:
                 log.error(  # noqa: TRY400  no trace needed
-                    "could not remove secrets and configs that no task needs, trying again",
+                    "could not remove files that no task needs, trying again",
                     extra={"reason": str(error)},
                 )
                 await asyncio.sleep(_SWEEP_RETRY_INTERVAL_S)
@@ -585,6 +588,7 @@ async def leave(
         await engine.hold_volumes(())
         await engine.hold_images(())
         await LocalNetworks(engine).tidy()
+        await HostsFiles(engine, await engine.info()).sweep(lambda _: False)
     finally:
         await memory_files.clear()
     await disk.run(lambda: erase(disk))

@@ -24,6 +24,7 @@ compose             reads what Docker Compose has created
 _installed          reads the written files and the image of a container of Docker Compose
 bridges             tells which networks an overlay can extend
 log_settings        reads the engine's own settings, and what they say of logs
+_hosts_files        keeps the files that tasks mount as /etc/hosts
 _host_gateway       finds the addresses of `host-gateway` (pure)
 registries          verifies logins, and runs credential programs
 tags                asks a registry for a digest

@@ -19,6 +19,7 @@ from collections.abc import (
     Mapping,
     Sequence,
 )
+from pathlib import Path
 from typing import Self, TypeVar
 from urllib.parse import quote
 
@@ -27,6 +28,7 @@ import msgspec
 from swarmd.engine import (
     _container_files,
     _host_gateway,
+    _hosts_files,
     _image_holders,
     _installed,
     _layers,
@@ -489,6 +491,18 @@ class DockerEngine:
     async def inspect_network(self, reference: str) -> bytes | None:
         """Return the JSON of any engine network, by id or name, or None if it does not exist."""
         return await self._inspect(f"/networks/{_quote(reference)}", bytes)
+
+    async def write_hosts_file(self, path: str, text: str, owner: tuple[int, int]) -> None:
+        """See `Engine.write_hosts_file`."""
+        await asyncio.to_thread(_hosts_files.write, Path(path), text, owner)
+
+    async def list_hosts_files(self, folder: str) -> Sequence[str]:
+        """See `Engine.list_hosts_files`."""
+        return await asyncio.to_thread(_hosts_files.list_names, Path(folder))
+
+    async def remove_hosts_file(self, path: str) -> None:
+        """See `Engine.remove_hosts_file`."""
+        await asyncio.to_thread(Path(path).unlink, missing_ok=True)
 
     async def list_host_gateways(self) -> Sequence[str]:
         """See `Engine.list_host_gateways`."""

@@ -56,6 +56,12 @@ def is_memory(descriptor: int) -> bool:
     return kind == "ramfs" or (kind == "tmpfs" and is_noswap)
 
 
+def label_for_containers(file: Path) -> None:
+    """Let containers use a file on a disk, if SELinux is present."""
+    if _has_labels():
+        os.setxattr(file, "security.selinux", _LABEL.encode())
+
+
 def _has_labels() -> bool:
     """Whether SELinux is present and knows the containers' label.  It refuses unknown labels."""
     try:

@@ -507,6 +507,18 @@ class Engine(Protocol):
         """Return Docker's JSON of any network, not only swarmd's, or None if there is none."""
         ...
 
+    async def write_hosts_file(self, path: str, text: str, owner: tuple[int, int]) -> None:
+        """Write a file of `wire.hosts_file`, for this user and group.  Raises OSError."""
+        ...
+
+    async def list_hosts_files(self, folder: str) -> Sequence[str]:
+        """Return the names of those files.  Raises OSError."""
+        ...
+
+    async def remove_hosts_file(self, path: str) -> None:
+        """Remove one of them, unless it is gone.  Raises OSError."""
+        ...
+
     async def list_host_gateways(self) -> Sequence[str]:
         """Return the addresses for which `host-gateway` stands in a container's extra hosts."""
         ...

@@ -126,7 +126,7 @@ class RaftConfig(msgspec.Struct, frozen=True, kw_only=True):
     #: the longest election timeout; a leader also steps down after this long without contact with a
     #: majority
     election_max_s: Seconds = 1.0
-    #: the longest pause between two turns, which are the iterations of a member's loop
+    #: the pause between two turns, the iterations of a member's loop, while a timer may be due
     turn_s: Seconds = 0.03
     #: how long the leader waits for another entry to send along with a new commit index
     commit_s: Seconds = 0.005

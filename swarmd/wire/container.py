@@ -164,7 +164,7 @@ def container_request(  # noqa: PLR0913 - all that a container depends on
     """Return the requests that create a task's container.
 
     `image` overrides the spec's image, and `files_at` is the folder with the task's secrets and
-    configs.  `hosts_at` is the folder for its /etc/hosts, should it need one of its own.  `secrets`
+    configs.  `hosts_at` is the path of its /etc/hosts, should it need one of its own.  `secrets`
     holds, by target, the secrets that variables and commands may name.
 
     Raises InvalidArgumentError, worded for the task's Err, if a template or a security profile

@@ -4,7 +4,8 @@ The engine lists a container's host name once for each network, in a random orde
 ingress network, which to the engine is a bridge like any other, but in which no other task reaches
 the container.  The engine's `ExtraHosts` cannot correct that, because the default host name is the
 container's id, which is unknown when they are given.  So such a container mounts a file of swarmd's,
-which is empty when the container is created, and is written just before its start.
+which is written when the container is created, and again just before its start.  The container may
+write to it, so it is on the engine's disk, like the engine's own.
 
 Source of the fixed lines: moby libnetwork/etchosts/etchosts.go.
 """
@@ -14,19 +15,17 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from swarmd.model.containers.container_options import options_of
 from swarmd.model.deployment.project import is_compose
-from swarmd.model.ids import TaskID
 from swarmd.model.spec import ContainerSpec, ServiceSpec
 from swarmd.model.task import Task
 from swarmd.wire.container_body import CreateBody
 
-#: The file's name in its folder.
-FILE_NAME = "hosts"
 #: In `ExtraHosts`, this stands for the addresses at which a container reaches its host.
 HOST_GATEWAY = "host-gateway"
+#: The file's first line, and its only one until the container's id is known.
+LOCALHOST_LINE = "127.0.0.1\tlocalhost\n"
 
 _TARGET = "/etc/hosts"
-_FOLDER_SUFFIX = ".hosts"
-_LOCALHOST = ("127.0.0.1", "localhost")
+_FOLDER = "swarmd-hosts"
 _IPV6_LINES = (
     ("::1", "localhost ip6-localhost ip6-loopback"),
     ("fe00::", "ip6-localnet"),
@@ -37,19 +36,14 @@ _IPV6_LINES = (
 _DISABLE_IPV6 = ("net.ipv6.conf.all.disable_ipv6", "net.ipv6.conf.lo.disable_ipv6")
 
 
-def name_hosts_folder(task_id: TaskID) -> str:
-    """Return the name of the folder in the node's memory that has a task's file."""
-    return task_id + _FOLDER_SUFFIX
-
-
-def get_folder_owner(folder: str) -> TaskID:
-    """Return the task of a folder in the node's memory, whether it has this file or secrets."""
-    return TaskID(folder.removesuffix(_FOLDER_SUFFIX))
+def locate_hosts_folder(engine_root: str) -> str:
+    """Return the path of the folder that has the files, each under its task's id."""
+    return f"{engine_root}/{_FOLDER}"
 
 
 def is_hosts_file(source: str) -> bool:
     """Return whether the source of a mount is such a file."""
-    return source.endswith(f"{_FOLDER_SUFFIX}/{FILE_NAME}")
+    return posixpath.dirname(source).endswith(f"/{_FOLDER}")
 
 
 def needs_hosts_file(task: Task, spec: ServiceSpec, body: CreateBody, network_count: int) -> bool:
@@ -63,9 +57,8 @@ def needs_hosts_file(task: Task, spec: ServiceSpec, body: CreateBody, network_co
     return network_count > 1 or bool(options_of(spec).volumes_from)
 
 
-def mount_hosts_file(folder: str, *, is_read_only: bool) -> Mapping[str, object]:
-    """Return the mount of the file in the folder with this path."""
-    source = f"{folder}/{FILE_NAME}"
+def mount_hosts_file(source: str, *, is_read_only: bool) -> Mapping[str, object]:
+    """Return the mount of the file with this path."""
     return {"Type": "bind", "Source": source, "Target": _TARGET, "ReadOnly": is_read_only}
 
 
@@ -87,14 +80,14 @@ def format_hosts_file(
     `full_name` is the host name with its domain, and `extra_hosts` are `NAME:ADDRESS`.
     """
     container = spec.task_template.container_spec or ContainerSpec()
-    lines = [_LOCALHOST]
+    lines: list[tuple[str, str]] = []
     if not any(container.sysctls.get(name) == "1" for name in _DISABLE_IPV6):
         lines += _IPV6_LINES
     lines += _resolve_extra_hosts(extra_hosts, host_gateways)
     short_name, dot, _ = full_name.partition(".")
     names = f"{full_name} {short_name}" if dot else full_name
     lines += ((address, names) for address in _list_own_addresses(task, spec))
-    return "".join(f"{address}\t{name}\n" for address, name in lines)
+    return LOCALHOST_LINE + "".join(f"{address}\t{name}\n" for address, name in lines)
 
 
 def _resolve_extra_hosts(

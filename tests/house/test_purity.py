@@ -71,7 +71,7 @@ IO = {
     "dispatcher": "down_checks host_watch logs server wakeups",
     "dispatcher.control": "loop",
     "dispatcher.feed": "digest_loop",
-    "engine": "_incomplete_images _layers _removal _volume_holder calls client content log_settings registries tags",
+    "engine": "_hosts_files _incomplete_images _layers _removal _volume_holder calls client content log_settings registries tags",
     "entrance": "_reach draining floating",
     "gossip": "loop",
     "health": "survey",

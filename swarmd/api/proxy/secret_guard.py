@@ -20,7 +20,6 @@ from swarmd.api.proxy.upstream import Upstream
 from swarmd.errors import EngineError
 from swarmd.lib.decoding import UNREADABLE
 from swarmd.model.ids import TaskID
-from swarmd.wire.hosts_file import is_hosts_file
 
 _STAT_HEADER = "x-docker-container-path-stat"
 
@@ -77,8 +76,6 @@ class SecretGuard:
 
         Configs count too, because a config's template can include the task's secrets.
         """
-        if is_hosts_file(mount.source):
-            return False
         root, task_id = posixpath.split(posixpath.dirname(mount.source))
         return root == self._root and self._has_secrets(TaskID(task_id))
 

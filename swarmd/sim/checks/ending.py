@@ -19,7 +19,6 @@ from swarmd.sim.workloads.releases import unreleased
 from swarmd.sim.workloads.wishes import NodeWish, ServiceWish, Wishes
 from swarmd.sim.world import Machine
 from swarmd.store.view import View
-from swarmd.wire.hosts_file import get_folder_owner
 
 
 def unwell(view: View, wishes: Wishes, machines: Sequence[Machine]) -> str:
@@ -207,7 +206,7 @@ def _check_containers(view: View, machine: Machine) -> str:
         is_running = container.status == "running"
         if task is None or task.node_id != machine.node_id or (is_running and not task.is_wanted):
             return f"{machine.name} has a stray container {container.name}"
-    for task_id in map(get_folder_owner, machine.host.memory.folders):
+    for task_id in machine.host.memory.folders:
         if view.task(task_id) is None:
             return f"{machine.name} has files of task {task_id}, which is gone"
     return ""

@@ -54,6 +54,8 @@ class SimEngine:
 
     def __init__(self, state: EngineState, is_alive: Callable[[], bool]) -> None:
         self._state = state
+        #: the texts that tasks mount as /etc/hosts, by path
+        self._hosts_files: dict[str, str] = {}
         self._is_alive = is_alive
 
     async def _call(self, low: float = 0.001, high: float = 0.01) -> EngineState:
@@ -496,6 +498,19 @@ class SimEngine:
         return msgspec.json.encode(
             {key.title(): value for key, value in msgspec.to_builtins(network).items()}
         )
+
+    async def write_hosts_file(self, path: str, text: str, owner: tuple[int, int]) -> None:
+        """As `Engine.write_hosts_file`."""
+        assert owner == (0, 0), "no simulated engine remaps users"
+        self._hosts_files[path] = text
+
+    async def list_hosts_files(self, folder: str) -> list[str]:
+        """As `Engine.list_hosts_files`."""
+        return [path.removeprefix(f"{folder}/") for path in self._hosts_files]
+
+    async def remove_hosts_file(self, path: str) -> None:
+        """As `Engine.remove_hosts_file`."""
+        self._hosts_files.pop(path, None)
 
     async def list_host_gateways(self) -> Sequence[str]:
         """As `Engine.list_host_gateways`."""

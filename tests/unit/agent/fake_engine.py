@@ -61,6 +61,7 @@ class Machine:
         #: task id → how often a container of it was started
         self.starts: Counter[str] = Counter()
         self.removed: list[str] = []
+        self.hosts_files: dict[str, str] = {}
         #: by id, which is the first word of the command
         self.execs: dict[str, Exec] = {}
         self.started_execs: list[str] = []
@@ -347,6 +348,15 @@ class FakeEngine:
     async def inspect_network(self, reference: str) -> bytes | None:
         await self._enter("inspect_network")
         return self.machine.configurations.get(reference)
+
+    async def write_hosts_file(self, path: str, text: str, _owner: tuple[int, int]) -> None:
+        self.machine.hosts_files[path] = text
+
+    async def list_hosts_files(self, folder: str) -> list[str]:
+        return [path.removeprefix(f"{folder}/") for path in self.machine.hosts_files]
+
+    async def remove_hosts_file(self, path: str) -> None:
+        self.machine.hosts_files.pop(path, None)
 
     async def list_host_gateways(self) -> tuple[str, ...]:
         await self._enter("list_host_gateways")

@@ -184,7 +184,10 @@ def published_world() -> World:
 
 
 def read_hosts(world: World) -> list[str]:
-    return world.memory.folders["t1.hosts"]["hosts"].data.decode().splitlines()
+    ((path, text),) = world.machine.hosts_files.items()
+    assert path.endswith("/swarmd-hosts/t1")
+    assert not world.memory.folders, "the container may write to it without a limit"
+    return text.splitlines()
 
 
 @in_virtual_time
@@ -195,47 +198,27 @@ async def test_a_hosts_file_names_the_container_and_lasts_as_long_as_it() -> Non
         await asyncio.sleep(5)
         assert read_hosts(world)[-2:] == ["172.17.0.1\toutside", "10.0.1.1\tc1"]
         world.manager.drop("t1")
-        await until(lambda: not world.memory.folders)
+        await until(lambda: not world.machine.hosts_files)
 
 
 @in_virtual_time
-async def test_a_hosts_file_that_a_reboot_has_taken_is_written_before_the_start() -> None:
+async def test_a_later_daemon_completes_the_hosts_file_before_the_start() -> None:
     world = published_world()
     async with world.running():
         await until(lambda: world.sessions)
         world.manager.want(task(1, TaskState.READY, networks=2))
         await until(lambda: world.shows(1, "ready"))
-        assert read_hosts(world) == [], "the engine creates no container without it"
+        assert read_hosts(world) == ["127.0.0.1\tlocalhost"]
         await asyncio.sleep(5)
-    world.memory.folders.clear()
     async with world.running(task(1, networks=2)):
         assert read_hosts(world)[-1] == "10.0.1.1\tc1"
 
 
-@in_virtual_time
-async def test_a_container_that_a_reboot_has_ended_gets_the_source_of_its_mount_back() -> None:
-    world = published_world()
-    await world.lived(task(1, networks=2))
-    world.memory.folders.clear()
-    world.machine.die("c1", 255)
-    async with world.running():
-        await until(lambda: world.shows(1, "failed"))
-        assert read_hosts(world) == []
-
-
-@in_virtual_time
-async def test_a_hosts_file_that_the_engine_does_not_see_is_reported_with_a_remedy() -> None:
-    world = published_world()
-    text = "bind source path does not exist: /memory/t1.hosts/hosts"
-    world.engine.faults["create_container"] = [EngineError(400, text)]
-    assert "mount namespace" in await refusal(world, networks=2)
-
-
-async def refusal(world: World, networks: int = 0) -> str:
+async def refusal(world: World) -> str:
     """Why a task is rejected."""
     async with world.running():
         await until(lambda: world.sessions)
-        world.manager.want(task(1, networks=networks))
+        world.manager.want(task(1))
         await until(lambda: world.shows(1, "rejected"))
     return world.manager.statuses[TaskID("t1")].err
 

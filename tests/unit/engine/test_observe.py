@@ -89,7 +89,7 @@ def test_a_container_is_unhealthy_only_once_its_checks_have_used_up_their_retrie
 
 
 def test_the_hosts_file_of_swarmd_is_no_folder_with_data() -> None:
-    mount = {"Type": "bind", "Source": "/run/s/t1.hosts/hosts", "RW": True}
+    mount = {"Type": "bind", "Source": "/var/lib/docker/swarmd-hosts/t1", "RW": True}
     seen = observe.container(msgspec.json.encode({**INSPECTED, "Mounts": [mount]}))
     assert (seen.has_hosts_file, seen.mounts) == (True, ())
 

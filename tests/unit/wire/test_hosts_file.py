@@ -40,7 +40,7 @@ def scene(own, *, is_published=True, service_labels=None, **container):
 
 def create(own, **parts):
     task, wanted, networks = scene(own, **parts)
-    return container_request(task, wanted, PLACE, networks, hosts_at="/memory/t1.hosts")
+    return container_request(task, wanted, PLACE, networks, hosts_at="/docker/swarmd-hosts/t1")
 
 
 def list_lines(own, **parts):
@@ -84,7 +84,7 @@ def test_the_engines_file_stays_where_it_is_right(own, parts, has_file):
 @pytest.mark.parametrize("is_read_only", [False, True])
 def test_the_file_is_as_writable_as_the_engines(is_read_only):
     (mount,) = json.loads(create(["back"], read_only=is_read_only).body)["HostConfig"]["Mounts"]
-    assert (mount["Source"], mount["Target"]) == ("/memory/t1.hosts/hosts", "/etc/hosts")
+    assert (mount["Source"], mount["Target"]) == ("/docker/swarmd-hosts/t1", "/etc/hosts")
     assert mount["ReadOnly"] is is_read_only
 
 

@@ -26,7 +26,6 @@ __all__ = ["managing"]
 MOUNTS = [
     {"Source": "/var/lib/docker/volumes/v/_data", "Destination": "/data"},
     {"Source": f"{FILES}/t1/0", "Destination": "/var/run/secrets/pw"},
-    {"Source": f"{FILES}/t1.hosts/hosts", "Destination": "/etc/hosts"},
 ]
 LINKS = {"/var/run": "/run", "/data/top": "/", "/data/pw": "/run/secrets/pw"}
 PRESENT = {"/var", "/run", "/run/secrets", "/run/secrets/pw", "/run/secrets/p", "/data", *LINKS}
@@ -90,7 +89,7 @@ async def test_no_spelling_of_a_path_copies_a_secret(
 
 
 @pytest.mark.parametrize(
-    "path", ["/data", "/data/.", "/etc", "/var", "/run/secrets/p", "/absent/run", "/data;path=/"]
+    "path", ["/data", "/data/.", "/var", "/run/secrets/p", "/absent/run", "/data;path=/"]
 )
 async def test_other_paths_are_copied(
     client: aiohttp.ClientSession, task: FakeEngine, path: str
