@@ -22,6 +22,7 @@ RUNS = {
     "traffic": ("--rounds=1", "encrypted # # (# to #) x overlay"),
     "up": ("--rounds=1 --nodes=1 --python=0 --large=1", "the build's check # # #"),
     "up_layer": ("--rounds=1 --mebibytes=1", "CPU time by hand # swarmd up --detach # x #"),
+    "width": ("--services=10 --rounds=1 --idle=0.2 --history=1", "idle worker # # #"),
     "volumes": (
         "--mebibytes=1 --files=4 --rounds=1 --changes=0",
         "volume backup / restic backup, CPU # #",
