@@ -43,7 +43,9 @@ class ThrottledLoop(SimLoop):
     ) -> asyncio.Handle:
         """Schedule a callback, which then waits for its host's processor."""
         context = copy_context() if context is None else context
-        handle = super().call_soon(lambda: self._hand_over(handle, callback, args, context))
+        handle: asyncio.Handle = super().call_soon(
+            lambda: self._hand_over(handle, callback, args, context)
+        )
         return handle
 
     def call_at(  # type: ignore[override]  # it takes any arguments
@@ -55,7 +57,9 @@ class ThrottledLoop(SimLoop):
     ) -> asyncio.TimerHandle:
         """Schedule a timer, whose callback then waits for its host's processor."""
         context = copy_context() if context is None else context
-        handle = super().call_at(when, lambda: self._hand_over(handle, callback, args, context))
+        handle: asyncio.TimerHandle = super().call_at(
+            when, lambda: self._hand_over(handle, callback, args, context)
+        )
         return handle
 
     def _hand_over(

@@ -123,6 +123,7 @@ class Upstream:
         """
         loop = asyncio.get_running_loop()
         limit = asyncio.timeout(None)
+        timer: asyncio.TimerHandle
 
         def look(number: int) -> None:
             nonlocal timer
@@ -135,7 +136,7 @@ class Upstream:
                 self.health.suspect_engine()
             timer = loop.call_later(_LOOK_INTERVAL_S, look, number + 1)
 
-        timer: asyncio.TimerHandle = loop.call_later(_LOOK_INTERVAL_S, look, 1)
+        timer = loop.call_later(_LOOK_INTERVAL_S, look, 1)
         try:
             async with limit:
                 yield

@@ -26,6 +26,7 @@ from swarmd.dispatcher.scheduler.filters import priority_of
 from swarmd.dispatcher.scheduler.holders import list_sources
 from swarmd.model.cluster import Cluster
 from swarmd.model.ids import ServiceID
+from swarmd.model.node import Node
 from swarmd.model.settings import MIN_RUNNING, REBALANCE, home_label, home_service
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.task import TaskState
@@ -185,7 +186,7 @@ class WorkQueue:
 
     def _mark_blocked(self, view: View, node_changes: Sequence[Touched]) -> None:
         """Mark the services dirty that wait for other nodes, or whose dependencies may."""
-        relabelled = []
+        relabelled: list[tuple[Node, Node]] = []
         for change in node_changes:
             old, new = change.former_node, view.node(change.id)
             is_other_node = old is None or new is None or has_new_traits(old, new)
