@@ -38,7 +38,8 @@ async def clean_up(store: Store) -> None:
         try:
             while cleanup(store.glance(), store.now()):
                 await store.write(_WRITE)
-            cleaned_index, expiry = store.glance().index, find_next_expiry(store.glance())
+            cleaned_index = store.glance().index
+            expiry = find_next_expiry(store.glance())
         except UnavailableError as error:
             log.info(
                 "could not clean up stacks and plans, trying again", extra={"reason": str(error)}

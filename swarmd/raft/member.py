@@ -201,13 +201,12 @@ class RaftDriver:
         config = self._config
         if core.syncobj.owes_commit:
             return config.commit_s
-        is_alone = core.syncobj.leads and self.has_one_voter and not core.configuration.learners
-        silence_s = self._ports.clock.monotonic() - core.guard.leader_heard_at
-        is_led = not core.syncobj.leads and silence_s < config.turn_s
-        # Neither has a heartbeat to send, and no election is due before the pause ends.
-        return (
-            max(config.turn_s, config.election_min_s / 2) if is_alone or is_led else config.turn_s
-        )
+        if core.syncobj.leads:
+            members = core.configuration
+            is_idle = len(members.voters) == 1 and not members.learners  # it owes no heartbeat
+        else:  # no election is due before the pause ends
+            is_idle = self._ports.clock.monotonic() - core.guard.leader_heard_at < config.turn_s
+        return max(config.turn_s, config.election_min_s / 2) if is_idle else config.turn_s
 
     @staticmethod
     def _observed_state(core: Core) -> tuple[RaftID | None, bool, int, int, Configuration]:

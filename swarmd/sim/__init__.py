@@ -14,7 +14,6 @@ Packages:
 The simulated environment:
 
     loop     an asyncio loop in virtual time, shuffled by the seed
-    throttled  such a loop in which computing takes time
     host     a machine and its daemon's process
     world    the hosts, their fakes and their daemons
     faults   fault injection

@@ -116,7 +116,7 @@ class SimLoop(asyncio.SelectorEventLoop):
         return self.now
 
     def run_on(self, host: str, work: Callable[[], object]) -> None:  # noqa: ARG002
-        """Do work of a host's daemon.  Here that takes no time; see `throttled`."""
+        """Do work of a host's daemon.  It takes no time, unless a subclass charges for it."""
         work()
 
     def create_future(self) -> asyncio.Future[Any]:

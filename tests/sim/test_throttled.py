@@ -9,8 +9,8 @@ import pytest
 from swarmd.api.message import Request
 from swarmd.dispatcher.control import pace
 from swarmd.raft import backoff
-from swarmd.sim.throttled import ThrottledLoop
 from swarmd.sim.world import World
+from tests.sim.helpers.throttled import ThrottledLoop
 from tests.unit.daemon.swarm import API, Swarm
 
 SHARE = 1 / 20

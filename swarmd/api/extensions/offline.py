@@ -42,6 +42,9 @@ class _FrozenCluster:
             raise BadRequestError("a backup cannot be changed")
         return self._view.index
 
+    def fork_work(self, _view: View) -> None:
+        """See `Cluster`.  No leader has worked on this state."""
+
 
 class Offline:
     """The leader's own handlers on a fixed state.  `token` returns random bytes."""

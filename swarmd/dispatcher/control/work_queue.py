@@ -11,7 +11,7 @@ and works through it in several rounds.
 
 import copy
 import heapq
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Iterable, Sequence
 from typing import assert_never
 
 from swarmd.dispatcher.control.dependents import Dependents
@@ -109,8 +109,7 @@ class WorkQueue:
 
     def touched(self, view: View, touched: Sequence[Touched]) -> None:
         """Mark as dirty everything that a batch of entries affects."""
-        self._mark_cluster_wide(view, {change.kind for change in touched})
-        self._mark_blocked(view, [change for change in touched if change.kind is Kind.NODE])
+        self._mark_cluster_wide(view, touched)
         self._mark_preemptors(view, touched)
         changed = (
             change.service_id for change in touched if change.kind in (Kind.SERVICE, Kind.TASK)
@@ -151,8 +150,9 @@ class WorkQueue:
                 case _:
                     assert_never(change.kind)
 
-    def _mark_cluster_wide(self, view: View, kinds: Collection[Kind]) -> None:
+    def _mark_cluster_wide(self, view: View, touched: Sequence[Touched]) -> None:
         """Handle changes that affect many services, once per batch: it may touch every node."""
+        kinds = {change.kind for change in touched}
         if Kind.CLUSTER in kinds:
             self._on_cluster_change(view)
         if Kind.SERVICE in kinds and view.cluster is not None and view.cluster.quotas:
@@ -162,6 +162,7 @@ class WorkQueue:
         ):
             self._release(self._waiting)  # it may have freed the port of encrypted networks
         if Kind.NODE in kinds:
+            self._mark_blocked(view, [change for change in touched if change.kind is Kind.NODE])
             candidates = self._node_watchers if self._knows_watchers else view.services()
             self._node_watchers = {
                 service_id for service_id in candidates if _watches_nodes(view, service_id)
@@ -173,7 +174,8 @@ class WorkQueue:
             self._release(self._waiting)
 
     def _on_cluster_change(self, view: View) -> None:
-        old, new = self._cluster, view.cluster
+        old = self._cluster
+        new = view.cluster
         if old is None or new is None or has_other_rules(old, new):
             self.everything(view)
             self._release(self._waiting)
@@ -188,7 +190,8 @@ class WorkQueue:
         """Mark the services dirty that wait for other nodes, or whose dependencies may."""
         relabelled: list[tuple[Node, Node]] = []
         for change in node_changes:
-            old, new = change.former_node, view.node(change.id)
+            old = change.former_node
+            new = view.node(change.id)
             is_other_node = old is None or new is None or has_new_traits(old, new)
             if is_other_node or len(relabelled) == _MOST_RELABELLED:
                 self._dirty.update(self._dependents.take_all())

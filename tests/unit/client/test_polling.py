@@ -76,8 +76,9 @@ def test_a_rebuild_outlasts_the_leader(monkeypatch: pytest.MonkeyPatch) -> None:
     restored = []
     monkeypatch.setattr(rebuild, "show_join_command", lambda *_: "")
     monkeypatch.setattr(rebuild, "restore_lost", lambda _, at, **__: restored.append(at))
-    get = answer({"Swarm": {"NodeID": "n"}}, {"Silent": True}, NO_LEADER, {"Silent": False})
-    client = SimpleNamespace(get=get, list=answer([{"Status": {"State": "ready"}}]))
+    get = answer({"Silent": True}, NO_LEADER, {"Silent": False})
+    nodes = answer([{"Status": {"State": "ready"}}])
+    client = SimpleNamespace(get=get, list=nodes, fetch_swarm_info=lambda: {"NodeID": "n"})
     rebuild.bring_back_volumes(client, 1, "today")
     assert restored == ["today"]
 

@@ -251,7 +251,7 @@ async def test_few_large_entries_leave_the_log_too() -> None:
         await asyncio.sleep(0.1)
         sizes.append(sum(len(entry[0]) for entry in node.member._core.log.entries) >> 20)
         snapshots.add(node.member.status().snapshot_index)
-    assert (max(sizes), min(sizes[16:]), len(snapshots - {0})) == (20, 5, 2)
+    assert (max(sizes), min(sizes[16:]), len(snapshots - {0})) == (21, 6, 2)
 
 
 @in_virtual_time

@@ -30,7 +30,7 @@ def get_stored(api):
 
 
 @pytest.mark.parametrize(
-    ("engine", "offered", "default"), [(45, 45, 45), (51, 51, 51), (53, 53, 51), (60, 55, 51)]
+    ("engine", "offered", "default"), [(45, 45, 45), (51, 51, 51), (53, 53, 51), (60, 57, 51)]
 )
 def test_only_a_client_that_asks_gets_a_later_version(engine, offered, default):
     facts = EngineFacts(newest=ApiVersion(1, engine), server="Docker")

@@ -97,7 +97,7 @@ def test_an_image_that_refuses_root_is_quoted(fake_ssh) -> None:
 def test_up_also_shows_the_address_that_ssh_uses(settings, address, fake_ssh) -> None:
     fake_ssh(f"echo '{settings}'")
     assert ssh.find_address("ssh://h") == address
-    client = SimpleNamespace(host="ssh://h", get=lambda *_: {"Swarm": {"NodeAddr": "10.0.0.2"}})
+    client = SimpleNamespace(host="ssh://h", fetch_swarm_info=lambda: {"NodeAddr": "10.0.0.2"})
     assert up._find_node_addresses(client) == ["10.0.0.2", *address.split()]
 
 

@@ -38,7 +38,7 @@ class ThrottledLoop(SimLoop):
         self.share = share
         self._processors: dict[str, _Processor] = defaultdict(_Processor)
 
-    def call_soon(  # type: ignore[override]  # it takes any arguments
+    def call_soon(
         self, callback: Callable[..., object], *args: Any, context: Context | None = None
     ) -> asyncio.Handle:
         """Schedule a callback, which then waits for its host's processor."""
@@ -48,7 +48,7 @@ class ThrottledLoop(SimLoop):
         )
         return handle
 
-    def call_at(  # type: ignore[override]  # it takes any arguments
+    def call_at(
         self,
         when: float,
         callback: Callable[..., object],
@@ -102,7 +102,8 @@ class ThrottledLoop(SimLoop):
             processor.queue.popleft()()
         finally:
             sys.settrace(None)
-            ends_at, self.now = self.now, began_at
+            ends_at = self.now
+            self.now = began_at
             super().call_at(ends_at, self._run_next, processor, context=Context())
 
     def _charge(self, *_: object) -> None:
