@@ -107,9 +107,13 @@ class LocalVolumes:
     async def check_unused(self, operation: Operation, *, may_run: tuple[str, ...] | None) -> None:
         """Raise if an existing volume of the slot could not be set aside."""
         existing = await self._index_volumes()
-        for volume in operation.volumes:
-            if volume.name in existing:
-                _check_usable(existing[volume.name], may_run)
+        for name in (volume.name for volume in operation.volumes if volume.name in existing):
+            _check_usable(existing[name], may_run)
+            # The switch would find the name for the old data taken, and cannot be given up.
+            if _make_kept_name(operation, name) in existing and not operation.adds_to_store:
+                raise PreconditionError(
+                    f"volume {name} was replaced in this very second: try again"
+                )
 
     async def prepare(
         self,
@@ -167,7 +171,7 @@ class LocalVolumes:
             )
 
     async def check_replaceable(self, operation: Operation) -> None:
-        """Raise if an import would replace files without --replace, or could not keep them."""
+        """Raise if an import would replace files without --replace."""
         existing = await self._index_volumes()
         name = operation.volumes[0].name
         if operation.adds_to_store:
@@ -178,8 +182,6 @@ class LocalVolumes:
             raise PreconditionError(
                 f"volume {name} has files already: add --replace, which keeps them in another volume"
             )
-        if _make_kept_name(operation, name) in existing:
-            raise PreconditionError(f"volume {name} was replaced in this very second: try again")
 
     async def incoming(
         self, operation: Operation, *, may_run: tuple[str, ...] | None = None
