@@ -1,6 +1,7 @@
 """Managers with a twentieth of a core are slow, and keep their leader."""
 
 import asyncio
+import contextlib
 import json
 import logging
 
@@ -8,6 +9,7 @@ import pytest
 
 from swarmd.api.message import Request
 from swarmd.dispatcher.control import pace
+from swarmd.errors import SwarmError
 from swarmd.raft import backoff
 from swarmd.sim.world import World
 from tests.sim.helpers.throttled import ThrottledLoop
@@ -53,7 +55,9 @@ class ThrottledSwarm(Swarm):
         await self.of_managers()
         term = self.get_term()
         await self.fill(services)
-        await self.call("transfer_leadership", to=self.node(self.second).id)
+        self.loop.share = SHARE
+        with contextlib.suppress(SwarmError):  # the count tells whether it has worked
+            await self.call("transfer_leadership", to=self.node(self.second).id)
         await asyncio.sleep(60)
         return self.get_term() - term
 
@@ -75,4 +79,5 @@ def test_a_hand_over_is_one_election_and_nobody_counts_as_dead(swarm, caplog):
 def test_rounds_of_a_fixed_size_and_fixed_timeouts_would_be_found(swarm, monkeypatch):
     monkeypatch.setattr(pace, "FEWEST_TASKS", pace.MOST_TASKS)
     monkeypatch.setattr(backoff, "_FACTORS", (1,))
+    swarm.loop.share = 1  # or else no client could create the services
     assert swarm.loop.run_until_complete(swarm.count_elections(300)) > 2

@@ -43,6 +43,11 @@ class _Row(NamedTuple):
     keepalive: str = ""
 
 
+def _parse_row(line: str) -> _Row:
+    """Parse a peer's line.  Further columns are ignored."""
+    return _Row(*line.split("\t")[: len(_Row._fields)])
+
+
 class _PeerActivity(msgspec.Struct, frozen=True):
     announced: str
     received_bytes: str
@@ -63,7 +68,7 @@ class Peers:
 
     def changes(self, listed: Iterable[str], peers: Iterable[Peer], now: Seconds) -> list[str]:
         """Return the arguments of `wg set`.  `listed` has the peers' lines of `wg show … dump`."""
-        rows = {row.key: row for row in (_Row(*line.split("\t")) for line in listed)}
+        rows = {row.key: row for row in map(_parse_row, listed)}
         wanted = {peer.end.public_key: peer for peer in peers}
         self._activity = {
             key: activity for key, activity in self._activity.items() if key in wanted
