@@ -99,6 +99,9 @@ class Host:
         """Its process 1, as seen from this machine.  Raises ProcessLookupError."""
         assert self._process is not None
         pid = self._process.pid
+        if self._process.poll() is not None:
+            # By now, another process of this machine may have that id.
+            raise ProcessLookupError(pid)
         try:
             return int(Path(f"/proc/{pid}/task/{pid}/children").read_text().split()[0])
         except (FileNotFoundError, IndexError) as error:
