@@ -263,7 +263,7 @@ class Swarm:
         while True:
             try:
                 await agent.run(self._door(), self._shards, wants_plane=wants_plane)
-            except* (SwarmError, OSError, LookupError):
+            except* SwarmError, OSError, LookupError:
                 self._lost += agent.has_session.is_set()
                 agent.has_session.clear()
                 agent.has_plane.clear()

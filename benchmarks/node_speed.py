@@ -275,7 +275,7 @@ class Node:
     async def _probe(self, *_: object) -> bool:
         return await asyncio.Event().wait()
 
-    async def stream(self, *_: object) -> AsyncGenerator[bytes, None]:
+    async def stream(self, *_: object) -> AsyncGenerator[bytes]:
         """As `ConnectionPool.stream`."""
         while True:
             yield await self._changes.get()

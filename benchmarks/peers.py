@@ -62,7 +62,7 @@ class Api:
             data = answer.read()
             if answer.will_close:
                 self.close()
-        except (OSError, http.client.HTTPException):
+        except OSError, http.client.HTTPException:
             self.close()
             raise
         if answer.status >= 300:

@@ -84,7 +84,7 @@ def is_answered(member: Member) -> bool:
     try:
         connection.request("GET", "/hostname")
         return connection.getresponse().status == 200
-    except (OSError, http.client.HTTPException):
+    except OSError, http.client.HTTPException:
         return False
     finally:
         connection.close()

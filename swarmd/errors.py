@@ -298,7 +298,7 @@ class EngineError(SwarmError):
         self.message = message
 
     @classmethod
-    def unreachable(cls, socket_path: str, cause: Exception) -> "EngineError":
+    def unreachable(cls, socket_path: str, cause: Exception) -> EngineError:
         """Return the error for an engine that cannot be reached.  `cause` is the system's error."""
         # Prefer the system's short reason to the long message that an HTTP client wraps it in.
         reason = (cause.strerror if isinstance(cause, OSError) else "") or str(cause)

@@ -31,7 +31,7 @@ class LogStart(msgspec.Struct, frozen=True, kw_only=True):
     #: The tail must reach back before this time, or it lacks lines.  None if any tail will do.
     must_cover: Timestamp | None = None
 
-    def revise(self, first_line_at: Timestamp) -> "LogStart | None":
+    def revise(self, first_line_at: Timestamp) -> LogStart | None:
         """Return an earlier start, if the read's first line shows that this one is too late."""
         if self.must_cover is None or first_line_at < self.must_cover:
             return None

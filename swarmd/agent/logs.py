@@ -111,7 +111,7 @@ class LogServer:
                 subscription.start(group, self._read(subscription, task_id, resume_at))
 
     async def _read(
-        self, subscription: "_Subscription", task_id: TaskID, resume_at: Timestamp | None
+        self, subscription: _Subscription, task_id: TaskID, resume_at: Timestamp | None
     ) -> None:
         """Add one task's log lines to the subscription's batches, followed by the log's end."""
         error = ""
@@ -133,7 +133,7 @@ class LogServer:
 
     async def _read_container(
         self,
-        subscription: "_Subscription",
+        subscription: _Subscription,
         task_id: TaskID,
         container: TaskContainer,
         resume_at: Timestamp | None,
@@ -190,7 +190,7 @@ class LogServer:
             async for line in lines:
                 yield line
 
-    async def _publish(self, subscription: "_Subscription", client: DispatcherClient) -> None:
+    async def _publish(self, subscription: _Subscription, client: DispatcherClient) -> None:
         """Send the subscription's batches until the reader has gone."""
         numbers = itertools.count(1)
         receipt = LogReceipt.FULL  # The reader may have stalled during an earlier session.
@@ -213,13 +213,13 @@ class LogServer:
 
 
 async def _send_batch(
-    client: DispatcherClient, batch: LogBatch, subscription: "_Subscription"
+    client: DispatcherClient, batch: LogBatch, subscription: _Subscription
 ) -> LogReceipt:
     """Send a batch until the leader answers.  If it refuses the batch, try to tell the reader."""
     while True:
         try:
             return await client.publish_logs(batch)
-        except (UnavailableError, ConnectionError, TimeoutError):
+        except UnavailableError, ConnectionError, TimeoutError:
             await asyncio.sleep(_RETRY_S)  # If the leader is gone, the session ends meanwhile.
         except SwarmError as error:
             errors = dict.fromkeys(

@@ -40,7 +40,7 @@ class RemoteVolumes:
             try:
                 async with asyncio.timeout(self._config.quick_call_s):
                     names = tuple(await self._engine.list_remote_volumes())[:MAX_REMOTE_VOLUMES]
-            except (EngineError, TimeoutError):
+            except EngineError, TimeoutError:
                 continue  # the watch of the engine reports that, and calls `look_again` afterwards
             if names != self.names:
                 self.names = names

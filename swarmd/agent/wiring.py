@@ -37,7 +37,7 @@ class AgentPorts(msgspec.Struct, frozen=True, kw_only=True):
     kernel: Kernel | None = None
 
     @classmethod
-    def of(cls, ports: Ports) -> "AgentPorts":
+    def of(cls, ports: Ports) -> AgentPorts:
         """Select the agent's ports from the daemon's."""
         return cls(**{name: getattr(ports, name) for name in cls.__struct_fields__})
 

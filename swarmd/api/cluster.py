@@ -157,7 +157,7 @@ class Cluster(Protocol):
 
     def read_logs(
         self, select: SelectTasks, options: LogOptions, progress: LogProgress
-    ) -> AsyncGenerator[LogBatch, None]:
+    ) -> AsyncGenerator[LogBatch]:
         """Yield the agents' log batches until closed (`LogBroker.read`).  Leader only.
 
         Yields at least one batch a second, possibly empty, so that the reader can check for

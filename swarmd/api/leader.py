@@ -145,7 +145,7 @@ class Leadership(Protocol):
         """Whether this manager is the leader and has caught up with the log."""
         ...
 
-    async def ask_leader(self, payload: bytes, *, is_write: bool) -> AsyncGenerator[bytes, None]:
+    async def ask_leader(self, payload: bytes, *, is_write: bool) -> AsyncGenerator[bytes]:
         """Call `Forwarder.serve` on the leader, and return its stream.
 
         Raises NoLeaderError if no leader is known, and UnavailableError if it does not answer.
@@ -341,7 +341,7 @@ class Forwarder:
         await items.aclose()
         return _build_answer(head, body)
 
-    async def serve(self, payload: bytes) -> AsyncGenerator[bytes, None]:
+    async def serve(self, payload: bytes) -> AsyncGenerator[bytes]:
         """Answer a forwarded request on the leader: yield a ForwardedResponse, then the body.
 
         Raises NoLeaderError, or the handler's error, which reaches the follower unchanged.
@@ -386,12 +386,12 @@ def _is_retryable(error: UnavailableError) -> bool:
     return isinstance(error, NoLeaderError | OutcomeUnknownError) or type(error) is UnavailableError
 
 
-async def _read_first(items: AsyncGenerator[bytes, None]) -> bytes:
+async def _read_first(items: AsyncGenerator[bytes]) -> bytes:
     async for item in items:
         return item
     raise WireError("the leader's answer to a forwarded request is empty")
 
 
-def _build_answer(head: ForwardedResponse, body: bytes | AsyncGenerator[bytes, None]) -> Answered:
+def _build_answer(head: ForwardedResponse, body: bytes | AsyncGenerator[bytes]) -> Answered:
     response = Response(status=head.status, headers=head.headers, body=body)
     return Answered(response=response, index=head.index)

@@ -65,7 +65,7 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
         """Return the header's value, or an empty string if it is absent."""
         return self.headers.get(name.lower(), "")
 
-    def with_user(self) -> "Request":
+    def with_user(self) -> Request:
         """The request with the user of USER_HEADER in its principal.  Raises BadRequestError.
 
         The name is only the client's claim, so the client's own principal stays beside it.
@@ -92,7 +92,7 @@ class Response(msgspec.Struct, frozen=True, kw_only=True):
 
     status: int = 200
     headers: Mapping[str, str] = {}
-    body: bytes | AsyncGenerator[bytes, None] = b""
+    body: bytes | AsyncGenerator[bytes] = b""
 
 
 Handler: TypeAlias = Callable[[Request], Awaitable[Response]]

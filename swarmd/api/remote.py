@@ -62,7 +62,7 @@ class Manager(Records, Protocol):
 class RemoteConnection(TLSProtocol):
     """A client's connection.  It counts as a stranger's until a request has a valid token."""
 
-    def __init__(self, context: ssl.SSLContext, api: "RemoteApi") -> None:
+    def __init__(self, context: ssl.SSLContext, api: RemoteApi) -> None:
         super().__init__(
             context, lambda: api.http(self), server_side=True, failed=self._note_failure
         )

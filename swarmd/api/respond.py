@@ -37,7 +37,7 @@ def empty(status: int = 200) -> Response:
     return Response(status=status)
 
 
-def stream(body: AsyncGenerator[bytes, None], content_type: str) -> Response:
+def stream(body: AsyncGenerator[bytes], content_type: str) -> Response:
     """A body of unknown length, sent as it comes."""
     return Response(headers={"Content-Type": content_type}, body=body)
 

@@ -403,7 +403,7 @@ class Server:
         return send_response(request, response, self._upstream.facts, is_last=is_last)
 
     async def _send_stream(
-        self, request: web.BaseRequest, response: Response, body: AsyncGenerator[bytes, None]
+        self, request: web.BaseRequest, response: Response, body: AsyncGenerator[bytes]
     ) -> web.StreamResponse:
         """Stream a response.  If its body ends with an error, cut the connection."""
         headers = {**self._upstream.facts.headers, **response.headers}
@@ -516,7 +516,7 @@ async def _read_body(request: web.BaseRequest, max_bytes: int) -> bytes:
     return bytes(body)
 
 
-async def _read_chunks(request: web.BaseRequest) -> AsyncGenerator[bytes, None]:
+async def _read_chunks(request: web.BaseRequest) -> AsyncGenerator[bytes]:
     await _send_continue(request)
     while request.can_read_body:
         yield request.content.read_nowait() or await _read_next_chunk(request)

@@ -71,7 +71,7 @@ def fetch_records(client: Client, stack: str = "") -> dict[str, Record | None]:
             continue
         try:
             record = msgspec.json.decode(base64.b64decode(spec.get("Data") or ""), type=Record)
-        except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+        except msgspec.DecodeError, UnicodeDecodeError, RecursionError:
             records[owner] = None
         else:
             records[owner] = msgspec.structs.replace(record, stack=owner)

@@ -250,7 +250,7 @@ class Values:
         claims = {"iss": "dokploy", "iat": now, "exp": now + _TOKEN_LIFETIME_S}
         try:
             claims = {**claims, **json.loads(text)}
-        except (TypeError, ValueError, RecursionError):
+        except TypeError, ValueError, RecursionError:
             raise ValueError(f"its claims {claims_name} must be a JSON object") from None
         return {"kind": "jwt", "key": key_secrets[0], "claims": claims}
 

@@ -173,7 +173,7 @@ class Artifacts:
                 slow_homes.add(home.id)
         raise PreconditionError(f"{name_of(home)} has stopped sending, or took over an hour")
 
-    async def _receive_folder(self, artifact: Artifact, home: Node) -> AsyncGenerator[bytes, None]:
+    async def _receive_folder(self, artifact: Artifact, home: Node) -> AsyncGenerator[bytes]:
         address = address_of(home, self._identity().advertise_address)
         request = pack(artifact.name.split("/"))
         try:
@@ -184,7 +184,7 @@ class Artifacts:
         except SwarmError as error:
             raise PreconditionError(f"on {name_of(home)}: {error}") from error
 
-    def _send_folder(self, _peer: Peer, payload: bytes) -> AsyncGenerator[bytes, None]:
+    def _send_folder(self, _peer: Peer, payload: bytes) -> AsyncGenerator[bytes]:
         """Answer a volume and a version with the number of omitted files, and then the archive."""
         return self._folders.pack(*unpack(payload, tuple[str, str]))
 
@@ -213,9 +213,7 @@ class Artifacts:
                 self._listing = repository, self._clock.monotonic() + LISTING_TTL_S, index
         return (repository, index[artifact]) if artifact in index else None
 
-    async def _read(
-        self, repository: Repository, snapshot: Snapshot
-    ) -> AsyncGenerator[bytes, None]:
+    async def _read(self, repository: Repository, snapshot: Snapshot) -> AsyncGenerator[bytes]:
         async with (
             self._readers,
             contextlib.aclosing(self._archive.stream(repository, snapshot.id)) as chunks,
@@ -239,9 +237,7 @@ class Artifacts:
                 await self._images.built.take(image, chunks)
         return pack(found is not None)
 
-    async def _answer_restore_folder(
-        self, peer: Peer, payload: bytes
-    ) -> AsyncGenerator[bytes, None]:
+    async def _answer_restore_folder(self, peer: Peer, payload: bytes) -> AsyncGenerator[bytes]:
         """Answer a volume and a version with the archive's size, and then its chunks.
 
         The answer is empty if that version is not saved.
@@ -296,9 +292,7 @@ async def _open_stream(
         yield items
 
 
-async def _relay(
-    source: AsyncGenerator[bytes, None], turn: asyncio.Lock
-) -> AsyncGenerator[bytes, None]:
+async def _relay(source: AsyncGenerator[bytes], turn: asyncio.Lock) -> AsyncGenerator[bytes]:
     """Read the source while holding the lock `turn`. Release both if the caller stops reading."""
     queue = asyncio.Queue[bytes | None]()
 

@@ -140,7 +140,7 @@ class FolderArchives:
             raise PreconditionError("the volume or its store is missing")
         return paths
 
-    async def pack(self, name: str, version_id: str) -> AsyncGenerator[bytes, None]:
+    async def pack(self, name: str, version_id: str) -> AsyncGenerator[bytes]:
         """Yield the number of omitted files, and then the archive of a version in volume `name`."""
         paths = await self._find_paths(name)
         try:

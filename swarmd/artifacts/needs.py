@@ -43,7 +43,7 @@ class Artifact(NamedTuple):
     name: str
 
     @classmethod
-    def of_folder(cls, volume: str, version: str) -> "Artifact":
+    def of_folder(cls, volume: str, version: str) -> Artifact:
         """Return the artifact for this version of the folder in `volume`."""
         return cls(ArtifactKind.FOLDER, f"{volume}/{version}")
 

@@ -40,7 +40,7 @@ def parse_unlock_key(text: str) -> bytes:
     padding = "=" * (-len(digits) % 4)
     try:
         key = base64.b64decode(digits + padding, validate=True)
-    except (ValueError, binascii.Error):
+    except ValueError, binascii.Error:
         key = None
     if key is None or not prefix or "=" in digits:
         raise BadRequestError("invalid key string")

@@ -74,7 +74,7 @@ class SeveralError(SwarmError):
 class Session:
     """The context of every command: the daemon's address, and a client for it."""
 
-    def __init__(self, host: str, client: "Client | None" = None) -> None:
+    def __init__(self, host: str, client: Client | None = None) -> None:
         #: The daemon's address, in the form of `--host`.
         self.host = host
         #: The name of the swarm, or an empty string if a host was named instead.
@@ -84,7 +84,7 @@ class Session:
         self.project_flags: Mapping[str, Any] = {}
 
     @cached_property
-    def client(self) -> "Client":
+    def client(self) -> Client:
         """The daemon's client, imported on first use so that `--help` stays fast."""
         if self._given_client is not None:
             return self._given_client
@@ -102,14 +102,14 @@ class Session:
         seen those files.
         """
 
-    def follow_pin(self, pin: "Pin | None") -> None:
+    def follow_pin(self, pin: Pin | None) -> None:
         """Switch to the swarm that the project is pinned to.  Raises SwarmError.
 
         A `client` that was taken earlier still talks to the former swarm. Only the command line's
         session switches, because a program that makes its own session has chosen the host.
         """
 
-    def split(self, pin: "Pin | None") -> list["Session"]:
+    def split(self, pin: Pin | None) -> list[Session]:
         """Like `follow_pin`, but return a session for each swarm if the pin names several."""
         del pin
         return [self]
@@ -150,7 +150,7 @@ class Command(click.Command):
         self._check_count(ctx, rest)
         return rest
 
-    def make_parser(self, ctx: click.Context) -> "_Parser":  # type: ignore[override]  # all that click calls is there
+    def make_parser(self, ctx: click.Context) -> _Parser:  # type: ignore[override]  # all that click calls is there
         """Return a parser that follows the rules of Go's pflag instead of click's."""
         return _Parser(self.get_params(ctx), is_interspersed=self.is_interspersed)
 
@@ -490,7 +490,7 @@ class LazyGroup(click.Group):
                 f"{failure}\n\nUsage:  {usage}\n\n{_format_help_hint(ctx)}", 125
             ) from failure
 
-    def make_parser(self, ctx: click.Context) -> "_Parser":  # type: ignore[override]  # all that click calls is there
+    def make_parser(self, ctx: click.Context) -> _Parser:  # type: ignore[override]  # all that click calls is there
         """Return a parser that follows Go's pflag and stops at the subcommand's name."""
         return _Parser(self.get_params(ctx), is_interspersed=False)
 

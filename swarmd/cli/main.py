@@ -489,7 +489,7 @@ def run(args: list[str]) -> int:
         from swarmd.client.files import explained  # noqa: PLC0415 - most commands meet no such error
 
         return _report_failure(explained(error), 1)
-    except (KeyboardInterrupt, click.Abort):
+    except KeyboardInterrupt, click.Abort:
         return 130
     finally:
         restore_streams()

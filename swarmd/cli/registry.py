@@ -52,7 +52,7 @@ def _from_variable() -> dict[str, dict[str, str]]:
         for address, entry in config.get("auths", {}).items():
             username, password = base64.b64decode(entry["auth"]).decode().split(":", 1)
             logins[address] = {"username": username, "password": password, "serveraddress": address}
-    except (ValueError, KeyError, TypeError, AttributeError):
+    except ValueError, KeyError, TypeError, AttributeError:
         click.echo(
             "WARNING: DOCKER_AUTH_CONFIG is ignored. It must have the form "
             '{"auths": {"REGISTRY": {"auth": "BASE64 OF USER:PASSWORD"}}}',

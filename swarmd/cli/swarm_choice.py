@@ -95,7 +95,7 @@ class _UserSession(Session):
             self._switch_to(choice.swarms[0] if choice.swarms else DEFAULT)
 
     @cached_property
-    def client(self) -> "Client":
+    def client(self) -> Client:
         """See `Session`.  Several swarms have no single client: see `split`."""
         if len(self._choice.swarms) > 1:
             raise UsageError(
@@ -118,7 +118,7 @@ class _UserSession(Session):
         if not self._choice.source:
             self._choice = _Choice("--git without --swarm", swarms=(DEFAULT,))
 
-    def follow_pin(self, pin: "Pin | None") -> None:
+    def follow_pin(self, pin: Pin | None) -> None:
         """See `Session`."""
         if pin is None:
             return
@@ -130,7 +130,7 @@ class _UserSession(Session):
             address_advice(self.swarm)
             print_note(f"{pin}. Commands that read no project need --swarm {names[0]}.")
 
-    def split(self, pin: "Pin | None") -> list[Session]:
+    def split(self, pin: Pin | None) -> list[Session]:
         """See `Session`."""
         names = self._select(pin) if pin else self._choice.swarms
         if len(names) > 1:
@@ -138,7 +138,7 @@ class _UserSession(Session):
         self.follow_pin(pin)
         return [self]
 
-    def _select(self, pin: "Pin") -> tuple[str, ...]:
+    def _select(self, pin: Pin) -> tuple[str, ...]:
         """Check the user's choice against the pin, and return the names of the swarms to use.
 
         If the user named a host that belongs to a pinned swarm, the result is empty, because the

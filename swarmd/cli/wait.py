@@ -126,7 +126,7 @@ def _apply_verdict(task_progress: Progress, verdict: Json, name: str) -> Progres
             return Progress(task_progress.lines, is_done=False)
 
 
-def _show(display: "Display", service_id: str, current: Progress, *, is_job: bool) -> None:
+def _show(display: Display, service_id: str, current: Progress, *, is_job: bool) -> None:
     """Display the progress.  Raises PreconditionError if the wait has failed."""
     if current.error:
         raise PreconditionError(current.error)

@@ -164,7 +164,7 @@ class Request(NamedTuple):
 class Managers(Protocol):
     """The managers of a swarm, of which one is in use at a time (`client.managers`)."""
 
-    def choose(self) -> "Tunnel":
+    def choose(self) -> Tunnel:
         """Return the tunnel to a working manager.  Raises SwarmError."""
         ...
 
@@ -361,7 +361,7 @@ class Client:
     @contextlib.contextmanager
     def upgrade(
         self, path: str, query: Mapping[str, str] | None = None, body: object = None
-    ) -> Iterator[tuple["Duplex", Iterator[bytes]]]:
+    ) -> Iterator[tuple[Duplex, Iterator[bytes]]]:
         """Post a request that turns into a raw stream; yield the connection, and what it receives.
 
         Raises as `call` does, and OSError.
@@ -558,7 +558,7 @@ def _read_refusal(response: Response) -> tuple[str, Advice | None]:
     try:
         body = json.loads(data)
         message = _name_own_commands(str(body["message"]).strip())
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         return data.decode(errors="replace").strip() or f"status {response.status}", None
     advice = decode_advice(body)
     return message, advice._replace(cause=_name_own_commands(advice.cause)) if advice else None

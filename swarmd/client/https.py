@@ -136,7 +136,7 @@ def _fetch_roots(address: tuple[str, int]) -> list[str]:
         try:
             body = connection.getresponse().read(_MAX_RESPONSE_BYTES)
             return _CERTIFICATE.findall(json.loads(body)["Roots"])
-        except (HTTPException, ValueError, LookupError, TypeError, RecursionError):
+        except HTTPException, ValueError, LookupError, TypeError, RecursionError:
             return []
 
 

@@ -187,7 +187,7 @@ class _Managers:
             _TunnelClient(tunnel, self._choose_timeout_s()).call("GET", "/_ping").read()
         except ApiError:
             return True
-        except (SwarmError, OSError):
+        except SwarmError, OSError:
             with self._lock:
                 failed_at = {**self._record.failed_at, tunnel.host: _now()}
                 self._record = self._record._replace(failed_at=failed_at)
@@ -297,7 +297,7 @@ class _Managers:
         except ApiError as error:
             usability = Usability.LAST_RESORT if host == self._record.host else Usability.NONE
             return Verdict(usability, "has a swarmd that does not work", error.message)
-        except (UnavailableError, OSError):
+        except UnavailableError, OSError:
             return _SILENT._replace(remedy="see `systemctl status swarmd` there")
         self._is_in_no_swarm = self._is_pinned and swarm.get("LocalNodeState") == "inactive"
         if swarm.get("NodeID") and verdict.usability is not Usability.NONE:

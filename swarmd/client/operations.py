@@ -124,7 +124,7 @@ def _parse_time(text: str) -> float:
         # An age such as "6h" needs lower case, and an RFC 3339 time its upper-case T and Z.
         is_age = text[-1:] in "smh"
         return moment_ns(text if is_age else text.upper(), now) / 1e9
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         raise InvalidArgumentError(
             f"--at {text}: write a backup's id, yesterday, an age such as 6h or 3d, a date, or a "
             "time such as '2026-12-24 18:00'"

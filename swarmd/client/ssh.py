@@ -56,7 +56,7 @@ class Tunnel(NamedTuple):
 
     host: str
     path: str
-    process: "subprocess.Popen[bytes]"
+    process: subprocess.Popen[bytes]
 
     @property
     def is_open(self) -> bool:
@@ -162,7 +162,7 @@ def forwards_sockets(host: str) -> bool:
         try:
             connection.connect(tunnel.path)
             return bool(connection.recv(1))
-        except (ConnectionError, FileNotFoundError):
+        except ConnectionError, FileNotFoundError:
             return False
 
 
@@ -192,6 +192,6 @@ def _start_tunnel(host: str, remote: str, script: str, *options: str) -> Tunnel 
     raise LoginError(f"cannot connect to {host}: check that `ssh {target}` works")
 
 
-def _terminate(process: "subprocess.Popen[bytes]") -> None:
+def _terminate(process: subprocess.Popen[bytes]) -> None:
     with process:
         process.terminate()

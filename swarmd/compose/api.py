@@ -303,4 +303,4 @@ class Versions(TypedDict, total=False):
     """`GET /swarmd/versions`: the managers' level, and that of each node by its id."""
 
     FeatureLevel: int
-    Nodes: dict[str, "Versions"]
+    Nodes: dict[str, Versions]

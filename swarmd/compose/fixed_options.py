@@ -160,7 +160,7 @@ def _may_have_driver(volume: api.Volume, driver: _Driver) -> bool:
     return may_have_options and _normalize_driver(volume["Driver"]) == driver.name
 
 
-def check_volume_options(specs: StackSpecs, swarm: "Swarm") -> None:
+def check_volume_options(specs: StackSpecs, swarm: Swarm) -> None:
     """Raises ComposeError if a node has one of a project's volumes with other options."""
     if not any(any(_list_drivers(spec)) for spec in specs.services.values()):
         return

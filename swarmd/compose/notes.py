@@ -50,7 +50,7 @@ class Note:
     #: The explanation for the user.
     text: str
     #: The notes that say the same about other places; see `merge_notes`.
-    repetitions: tuple["Note", ...] = ()
+    repetitions: tuple[Note, ...] = ()
     #: Whether the user can do more about it than delete the key.  If not, a plan does not warn.
     has_remedy: bool = True
 
@@ -77,7 +77,7 @@ class Note:
         item = f"{key} of {services}" if services else key
         return Remark(self.describe(), "keys without effect", item)
 
-    def _list_all(self) -> tuple["Note", ...]:
+    def _list_all(self) -> tuple[Note, ...]:
         return (self, *self.repetitions)
 
     def _format(self, subject: str) -> str:

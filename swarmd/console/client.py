@@ -62,7 +62,7 @@ class Client:
             timeout=_TIMEOUT,
         )
 
-    def of(self, user: User, *, with_limits: bool = True) -> "Client":
+    def of(self, user: User, *, with_limits: bool = True) -> Client:
         """A client on the same connections that asks in the user's name, and within its limits."""
         client = copy.copy(self)
         client.headers = {AS_HEADER if with_limits and is_limited(user) else USER_HEADER: user.name}
@@ -143,7 +143,7 @@ class Client:
 def _refusal(status: int, body: bytes, code: str = "") -> HttpError:
     try:
         message = str(msgspec.json.decode(body)["message"])
-    except (msgspec.DecodeError, KeyError, TypeError):
+    except msgspec.DecodeError, KeyError, TypeError:
         message = body.decode(errors="replace").strip()
     # To the browser, 401 means that its own session has ended.
     return HttpError(502 if status == 401 or status < 400 else status, message, code)

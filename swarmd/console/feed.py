@@ -79,7 +79,7 @@ class Feed:
                 min(max(_POLL_INTERVAL_S, duration_s * _PAUSE_FACTOR), _MAX_PAUSE_S)
             )
 
-    async def messages(self, rights: Rights) -> AsyncGenerator[str, None]:
+    async def messages(self, rights: Rights) -> AsyncGenerator[str]:
         """Yield the state as far as `rights` allow, and then its changes."""
         state_changed = Bell()
         sent_serial = None

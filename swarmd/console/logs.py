@@ -71,20 +71,18 @@ def _read_label(details: str, label: str) -> str:
     return rest.partition(",")[0]
 
 
-def messages(client: Client, service: str) -> AsyncGenerator[str, None]:
+def messages(client: Client, service: str) -> AsyncGenerator[str]:
     """Yield a service's recent lines, then new ones as they are written."""
     return _follow(client, {"id": [service]}, f"/services/{service}/logs", {})
 
 
-def stack_messages(client: Client, stack: str) -> AsyncGenerator[str, None]:
+def stack_messages(client: Client, stack: str) -> AsyncGenerator[str]:
     """Yield the lines of all services of a stack, as `messages` does."""
     members = {"label": [f"{NAMESPACE_LABEL}={stack}"]}
     return _follow(client, members, "/swarmd/logs", {"stack": stack})
 
 
-async def _follow(
-    client: Client, services: Json, path: str, query: Json
-) -> AsyncGenerator[str, None]:
+async def _follow(client: Client, services: Json, path: str, query: Json) -> AsyncGenerator[str]:
     listed = await client.get("/services", {"status": "1", "filters": json.dumps(services)})
     replicas = sum(service["ServiceStatus"]["DesiredTasks"] for service in listed)
     lines_per_task = max(5, _BACKLOG_LINES // (replicas or 10))

@@ -232,7 +232,7 @@ class Console:
                     watch.cancel()
             except* HttpError as errors:
                 await _send_error(page, errors)
-            except* (ConnectionError, TimeoutError, msgspec.DecodeError):
+            except* ConnectionError, TimeoutError, msgspec.DecodeError:
                 pass  # the client has gone, or is not the page
             await page.close()
             return page
@@ -450,7 +450,7 @@ async def _send_error(
         await page.send_json({"status": error.status, "error": str(error)})
 
 
-async def _send_all(messages: AsyncGenerator[str, None], page: web.WebSocketResponse) -> None:
+async def _send_all(messages: AsyncGenerator[str], page: web.WebSocketResponse) -> None:
     """Send until the messages end or the page closes, which only reading reveals."""
 
     async def send() -> None:

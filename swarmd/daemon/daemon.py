@@ -152,7 +152,7 @@ class Daemon:
         """The handlers of HTTP routes."""
         return self.manager_api.routes
 
-    def _serve_forwarded(self, _peer: Peer, payload: bytes) -> AsyncGenerator[bytes, None]:
+    def _serve_forwarded(self, _peer: Peer, payload: bytes) -> AsyncGenerator[bytes]:
         self.require_manager()
         return self.nouns.forwarder.serve(payload)
 
@@ -393,7 +393,7 @@ class Daemon:
 
     async def read_logs(
         self, select: SelectTasks, options: LogOptions, progress: LogProgress
-    ) -> AsyncGenerator[LogBatch, None]:
+    ) -> AsyncGenerator[LogBatch]:
         """See `Cluster`."""
         leader_loops = self._get_leader_loops()
         subscription_id = id_of(self.token(16))
@@ -463,13 +463,13 @@ class Daemon:
 
     # ---- api.access.discovery.Swarm
 
-    def discover(self, payload: bytes) -> AsyncGenerator[bytes, None]:
+    def discover(self, payload: bytes) -> AsyncGenerator[bytes]:
         """See `Swarm`."""
         if self.node is None or not self.node.manager_picker.leader:
             raise UnavailableError("this node has not reached a manager yet")
         return self.node.links.stream(self.node.manager_picker.leader, methods.DISCOVER, payload)
 
-    def _serve_discovery(self, peer: Peer, payload: bytes) -> AsyncGenerator[bytes, None]:
+    def _serve_discovery(self, peer: Peer, payload: bytes) -> AsyncGenerator[bytes]:
         if self.discovery is None:
             raise UnavailableError(IS_STARTING)
         return self.discovery.serve(peer, payload)
@@ -502,7 +502,7 @@ class Daemon:
         """See `Leadership`."""
         return self._manager().is_leader()
 
-    async def ask_leader(self, payload: bytes, *, is_write: bool) -> AsyncGenerator[bytes, None]:
+    async def ask_leader(self, payload: bytes, *, is_write: bool) -> AsyncGenerator[bytes]:
         """See `Leadership`."""
         manager = self._manager()
         node = self.node

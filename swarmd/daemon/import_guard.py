@@ -103,6 +103,6 @@ def _fingerprint(path: str) -> int | None:
     """Return a value that changes with a file's content but not its mode, or None if it is gone."""
     try:
         status = os.stat(path)  # noqa: PTH116 - a Path for each module would slow the start
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return None
     return hash((status.st_ino, status.st_size, status.st_mtime_ns))

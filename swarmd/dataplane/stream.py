@@ -45,7 +45,7 @@ _PARTS_PER_BATCH = 1000
 class Streams(Protocol):
     """Opens streaming calls to managers."""
 
-    def stream(self, address: str, method: str, payload: bytes) -> AsyncGenerator[bytes, None]:
+    def stream(self, address: str, method: str, payload: bytes) -> AsyncGenerator[bytes]:
         """Open a streaming call, as `ConnectionPool.stream` does."""
         ...
 

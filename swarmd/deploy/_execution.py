@@ -176,13 +176,13 @@ class Execution:
             if self.wait:
                 self.wait(self.sent)
 
-    def _make_switch(self) -> "Switch":
+    def _make_switch(self) -> Switch:
         from swarmd.deploy.take_over.switch import Switch  # noqa: PLC0415 - slow to import
 
         assert self.plan.take_over is not None
         return Switch(self.client, self.plan.take_over, self.messages)
 
-    def commit(self, step: steps.CommitWrites, switch: "Switch | None") -> Deployment:
+    def commit(self, step: steps.CommitWrites, switch: Switch | None) -> Deployment:
         """Make the writes as one revision.  In a take-over, `switch` hands the data over first."""
         plan = self.plan
         options = make_options(self.plan)

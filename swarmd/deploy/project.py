@@ -188,7 +188,7 @@ class Project:
 
     def scan(
         self, folder: Folder, owner: tuple[int, int] | None, parts: Collection[str] = (), /
-    ) -> "Scan | None":
+    ) -> Scan | None:
         """Scan a folder with `scan_folder`.  A subclass returns None to keep the deployed version."""
         from swarmd.deploy.folder_scans import scan_folder  # noqa: PLC0415 - slow to import
 

@@ -175,7 +175,7 @@ def _fits_one_request(specs: compose.StackSpecs) -> bool:
 
 
 def _execute_with_replan(
-    deployer: "_Deployer",
+    deployer: _Deployer,
     operation: compose.Operation,
     plan: Callable[[], Sequence[compose.Operation]],
 ) -> str | None:

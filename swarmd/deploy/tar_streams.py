@@ -13,17 +13,13 @@ import sys
 import tarfile
 import zlib
 from collections.abc import Iterator
+from compression import zstd
 from pathlib import Path
 from typing import IO, NamedTuple, cast
 
 from swarmd.client.files import STDIN, explained
 from swarmd.errors import InvalidArgumentError
 from swarmd.ports.volumes import ARCHIVED_ATTRIBUTES
-
-if sys.version_info >= (3, 14):
-    from compression import zstd
-else:
-    from backports import zstd
 
 _CHUNK_BYTES = 256 << 10
 #: GNU tar escapes these characters in the name of an extended attribute.

@@ -74,7 +74,7 @@ class FileNames:
     explicit: Collection[str] | None = None
 
     @classmethod
-    def from_plan(cls, plan: "Plan") -> Self:
+    def from_plan(cls, plan: Plan) -> Self:
         """Collect the names from a plan's files."""
         stack = plan.project.name
         files = plan.data.files
@@ -155,7 +155,7 @@ class WordedPlan(NamedTuple):
     remarks: list[str]
 
 
-def word_plan(plan: "Plan", warnings: Iterable[str], *, is_verbose: bool = False) -> WordedPlan:
+def word_plan(plan: Plan, warnings: Iterable[str], *, is_verbose: bool = False) -> WordedPlan:
     """Sort the plan's lines and these warnings, which include those of `plan.list_warnings`."""
     described = list(plan.list_lines())
     warnings = list(warnings)

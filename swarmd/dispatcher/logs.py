@@ -196,7 +196,7 @@ class LogBroker:
         select: Select,
         options: LogOptions,
         progress: LogProgress = _NO_PROGRESS,
-    ) -> AsyncGenerator[LogBatch, None]:
+    ) -> AsyncGenerator[LogBatch]:
         """Yield the batches after `progress` as they arrive, until the caller closes the generator.
 
         An idle second yields an empty batch, so that the reader can check for lost nodes.

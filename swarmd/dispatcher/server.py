@@ -327,7 +327,7 @@ class Dispatcher:
 
     # ---- what agents call
 
-    async def session(self, peer: Peer, payload: bytes) -> AsyncGenerator[bytes, None]:
+    async def session(self, peer: Peer, payload: bytes) -> AsyncGenerator[bytes]:
         """Open an agent's session: SessionRequest → stream of SessionMessage."""
         request = unpack(payload, SessionRequest)
         check_description(len(pack(request.description)))
@@ -445,7 +445,7 @@ class Dispatcher:
             await self._write(lambda view, _: tuple(followed(view, node_id, report)))
         return pack(misplaced(self._store.view(), node_id, report))
 
-    async def assignments(self, peer: Peer, payload: bytes) -> AsyncGenerator[bytes, None]:
+    async def assignments(self, peer: Peer, payload: bytes) -> AsyncGenerator[bytes]:
         """Stream a node's assignments: session id → Assignments."""
         node_id = NodeID(peer.node_id)
         session_id = _decode_session_id(payload)
@@ -463,14 +463,14 @@ class Dispatcher:
         self._check_session(node_id, request.session_id)
         return pack(payload_for(self._store.view(), self._crypto, node_id, request))
 
-    def data_plane(self, peer: Peer, payload: bytes) -> AsyncGenerator[bytes, None]:
+    def data_plane(self, peer: Peer, payload: bytes) -> AsyncGenerator[bytes]:
         """Stream a node's data plane: session id → PlaneChanges."""
         node_id = NodeID(peer.node_id)
         return self._stream_plane(
             node_id, _decode_session_id(payload), PlaneFeed(node_id, self._planes)
         )
 
-    def resume_plane(self, peer: Peer, payload: bytes) -> AsyncGenerator[bytes, None]:
+    def resume_plane(self, peer: Peer, payload: bytes) -> AsyncGenerator[bytes]:
         """Stream only what the node's data plane lacks: PlaneRequest → PlaneChanges."""
         node_id = NodeID(peer.node_id)
         request = unpack(payload, PlaneRequest)
@@ -480,7 +480,7 @@ class Dispatcher:
 
     async def _stream_plane(
         self, node_id: NodeID, session_id: str, feed: PlaneFeed
-    ) -> AsyncGenerator[bytes, None]:
+    ) -> AsyncGenerator[bytes]:
         self._check_session(node_id, session_id)
         await self._plane_loaded.wait()
         with self._digests.core.told_to(feed):
@@ -489,7 +489,7 @@ class Dispatcher:
                     yield message
                     await asyncio.sleep(0)  # a whole plane may be large
 
-    async def log_subscriptions(self, peer: Peer, payload: bytes) -> AsyncGenerator[bytes, None]:
+    async def log_subscriptions(self, peer: Peer, payload: bytes) -> AsyncGenerator[bytes]:
         """Stream the requests for a node's logs: session id → LogSubscriptions."""
         node_id = NodeID(peer.node_id)
         session_id = _decode_session_id(payload)
@@ -512,7 +512,7 @@ class Dispatcher:
 
     async def _watch_changes(
         self, node_id: NodeID, session_id: str, streams: Wakeups | None = None
-    ) -> AsyncGenerator[None, None]:
+    ) -> AsyncGenerator[None]:
         """Yield now and after each possible change for the node, while its session is current."""
         with (streams or self._streams).event(node_id) as event:
             while self._sessions.is_current(node_id, session_id):

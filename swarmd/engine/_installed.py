@@ -31,7 +31,7 @@ async def inspect_writes(calls: EngineCalls, container: ComposeContainer) -> Wri
 
 async def export_directory(
     calls: EngineCalls, container_id: str, path: str
-) -> AsyncGenerator[bytes, None]:
+) -> AsyncGenerator[bytes]:
     """Implement `Engine.export_directory`.  The path's "/." makes the archive's names relative."""
     route = f"/containers/{container_id}/archive"
     query = {"path": f"{path}/."}

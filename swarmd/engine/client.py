@@ -213,7 +213,7 @@ class DockerEngine:
         """See `Engine.inspect_writes`."""
         return await _installed.inspect_writes(self._calls, container)
 
-    def export_directory(self, container_id: str, path: str) -> AsyncGenerator[bytes, None]:
+    def export_directory(self, container_id: str, path: str) -> AsyncGenerator[bytes]:
         """See `Engine.export_directory`."""
         return _installed.export_directory(self._calls, container_id, path)
 
@@ -263,7 +263,7 @@ class DockerEngine:
         since: str,
         streams: tuple[bool, bool],
         details: bool = False,
-    ) -> AsyncGenerator[LogChunk, None]:
+    ) -> AsyncGenerator[LogChunk]:
         """Yield a container's log lines with their newlines, at most until the container ends."""
         path = f"/containers/{_quote(container_id)}"
         version = await self._calls.api_version()
@@ -297,7 +297,7 @@ class DockerEngine:
             for line in splitter.finish():
                 yield line
 
-    async def events(self) -> AsyncGenerator[EngineEvent, None]:
+    async def events(self) -> AsyncGenerator[EngineEvent]:
         """Yield the events of containers and volumes from the first `anext` on, until EngineError."""
         query = {"filters": '{"type":["container","volume"]}'}
         lines = Lines()
@@ -395,7 +395,7 @@ class DockerEngine:
             await asyncio.to_thread(commit_deletions, (await self.info()).image_dir)
         return True
 
-    async def save_image(self, image_id: str) -> AsyncGenerator[bytes, None]:
+    async def save_image(self, image_id: str) -> AsyncGenerator[bytes]:
         """Yield the archive of `docker save` in chunks."""
         path = f"/images/{_quote(image_id)}/get"
         async with self._calls.stream("GET", path, NO_QUERY, silence_s=_PULL_SILENCE_S) as answer:

@@ -20,7 +20,7 @@ async def containerd_dir() -> str:
 
     try:
         config = tomllib.loads(await asyncio.to_thread(_CONFIG.read_text))
-    except (OSError, ValueError):  # containerd needs no file, and does not start with a bad one
+    except OSError, ValueError:  # containerd needs no file, and does not start with a bad one
         return _DEFAULT_DIR
     return str(config.get("root") or _DEFAULT_DIR)
 

@@ -497,7 +497,7 @@ def problem(data: bytes) -> str:
     """Return the message of an error response, or the body's text if it is not Docker's JSON."""
     try:
         return msgspec.json.decode(data, type=_Problem).message
-    except (msgspec.DecodeError, UnicodeDecodeError):
+    except msgspec.DecodeError, UnicodeDecodeError:
         return data.decode(errors="replace").strip()
 
 

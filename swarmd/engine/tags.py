@@ -255,7 +255,7 @@ def _read_pause(headers: Mapping[str, str]) -> Seconds | None:
         end = parsedate_to_datetime(text)
         now = parsedate_to_datetime(headers.get("Date", ""))
         return end.timestamp() - now.timestamp()
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return None
 
 

@@ -472,7 +472,7 @@ class FloatingLoop:
             return
         try:
             await self._vrrp.run_program(self._program, config.address)
-        except (OSError, SwarmError):
+        except OSError, SwarmError:
             self._claim.end_run(loop.time(), has_succeeded=False)
             raise
         self._claim.end_run(loop.time(), has_succeeded=True)
@@ -505,7 +505,7 @@ class FloatingLoop:
         try:
             async with asyncio.timeout(_STANDING_INTERVAL_S):
                 return unpack(await self._call_peer(host, methods.FLOATING_STANDING), Standing)
-        except (OSError, SwarmError):
+        except OSError, SwarmError:
             return Standing()
 
     async def _call_peer(self, host: str, method: str) -> bytes:

@@ -83,7 +83,7 @@ class Forecast:
         """The time in the copy."""
         return self._now
 
-    def fork(self) -> "Forecast":
+    def fork(self) -> Forecast:
         """A forecast that goes on from this one after its `run`, and examines only what changes."""
         other = copy.copy(self)
         other._detach()  # noqa: SLF001 - of the same class

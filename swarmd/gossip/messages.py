@@ -60,15 +60,15 @@ class GossipMember(msgspec.Struct, frozen=True, array_like=True):
             and len(self.meta) <= MOST_META_BYTES
         )
 
-    def overrules(self, other: "GossipMember") -> bool:
+    def overrules(self, other: GossipMember) -> bool:
         """Return whether this record supersedes `other`, a record of the same node."""
         return (self.incarnation, self.status) > (other.incarnation, other.status)
 
-    def seen_as(self, status: Status) -> "GossipMember":
+    def seen_as(self, status: Status) -> GossipMember:
         """Return a copy with another status, in the same incarnation."""
         return msgspec.structs.replace(self, status=status)
 
-    def reborn(self, incarnation: int, meta: bytes) -> "GossipMember":
+    def reborn(self, incarnation: int, meta: bytes) -> GossipMember:
         """Return this member as ALIVE in a later incarnation; only the node itself announces that."""
         assert incarnation > self.incarnation
         return msgspec.structs.replace(

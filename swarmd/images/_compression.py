@@ -1,17 +1,12 @@
 """Decompresses the archives of built images, whose senders are not trusted."""
 
 import asyncio
-import sys
 import zlib
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator
+from compression import zstd
 
 from swarmd.engine.built import GZIP_MAGIC, ZSTD_MAGIC
 from swarmd.errors import WireError
-
-if sys.version_info >= (3, 14):
-    from compression import zstd
-else:
-    from backports import zstd
 
 _PIECE_BYTES = 256 << 10
 #: A zstd frame chooses how much memory its reader needs. This limit is 8 MiB, which is enough for
@@ -24,7 +19,7 @@ _MAX_OVERHEAD_BYTES = 1 << 20
 _Decoder = Callable[[bytes], Iterator[bytes]]
 
 
-async def decompress(chunks: AsyncIterator[bytes]) -> AsyncGenerator[bytes, None]:
+async def decompress(chunks: AsyncIterator[bytes]) -> AsyncGenerator[bytes]:
     """Decompress gzip or zstd in small pieces, and pass other data through. Raises WireError."""
     header = b""
     decode = None

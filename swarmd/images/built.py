@@ -158,7 +158,7 @@ class BuiltImages:
             ):
                 await self._load(image, known, chunks)
 
-    async def export(self, image: str) -> AsyncGenerator[bytes, None]:
+    async def export(self, image: str) -> AsyncGenerator[bytes]:
         """Yield the whole image as an archive for `take` or `docker load`. Raises SwarmError.
 
         The archive is verified, since an engine may leave a layer out without an error.
@@ -235,7 +235,7 @@ class BuiltImages:
         prefix: str,
         known: dict[str, int],
         limit: int,
-    ) -> AsyncGenerator[bytes, None]:
+    ) -> AsyncGenerator[bytes]:
         """Pass an archive through, and remove old images whenever it outgrows its limit."""
         async for chunk in chunks:
             while verifier.bytes_fed + len(chunk) > limit:

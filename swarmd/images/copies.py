@@ -134,7 +134,7 @@ class Copies:
         """Answer an `Offer` with the result of `offer`."""
         return pack(await self.offer(unpack(payload, Offer)))
 
-    async def send(self, peer: Peer, payload: bytes) -> AsyncGenerator[bytes, None]:
+    async def send(self, peer: Peer, payload: bytes) -> AsyncGenerator[bytes]:
         """Answer an image reference with its manifests, and then its archive in chunks."""
         local_image = self._consume_offer(Offer(image=unpack(payload, str), node_id=peer.node_id))
         yield pack(local_image.manifests)
@@ -142,7 +142,7 @@ class Copies:
             async for chunk in chunks:
                 yield chunk
 
-    async def send_layers(self, peer: Peer, payload: bytes) -> AsyncGenerator[bytes, None]:
+    async def send_layers(self, peer: Peer, payload: bytes) -> AsyncGenerator[bytes]:
         """Answer `Wanted` with the archive in chunks, without the layers that the receiver has."""
         request = unpack(payload, Wanted)
         local_image = self._consume_offer(Offer(image=request.image, node_id=peer.node_id))
@@ -230,7 +230,7 @@ class Copies:
             return {}
 
 
-async def _iterate(chunks: Iterable[bytes]) -> AsyncGenerator[bytes, None]:
+async def _iterate(chunks: Iterable[bytes]) -> AsyncGenerator[bytes]:
     for chunk in chunks:
         yield chunk
 
@@ -257,7 +257,7 @@ async def load_verified(engine: Engine, verifier: Rewriter, chunks: AsyncIterato
     return image_id
 
 
-async def in_time(items: AsyncIterator[bytes]) -> AsyncGenerator[bytes, None]:
+async def in_time(items: AsyncIterator[bytes]) -> AsyncGenerator[bytes]:
     """Pass the items through, and raise UnavailableError if the sender is too slow.
 
     The sender must keep up an average rate, and may never pause for longer than `EXPORT_S`.

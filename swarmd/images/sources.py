@@ -94,7 +94,7 @@ async def send_image(
     payload: bytes,
     *,
     find_copy: FindCopy | None = None,
-) -> AsyncGenerator[bytes, None]:
+) -> AsyncGenerator[bytes]:
     """Answer a `Pull` with the id of its spec's image, and then the archive in chunks."""
     pull = unpack(payload, Pull)
     stored = await permitted_spec(view, planned, peer.node_id, pull.version)

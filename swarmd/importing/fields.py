@@ -67,23 +67,23 @@ class Field:
     def __bool__(self) -> bool:
         return self.value is not None
 
-    def __getitem__(self, path: str) -> "Field":
+    def __getitem__(self, path: str) -> Field:
         """The descendant at a dotted path."""
         key, _, rest = path.partition(".")
         child = self._child(key, self._check_type(dict, "a mapping", {}).get(key), f".{key}")
         return child[rest] if rest else child
 
-    def entries(self) -> dict[str, "Field"]:
+    def entries(self) -> dict[str, Field]:
         """The fields of a mapping."""
         mapping = self._check_type(dict, "a mapping", {})
         return {str(key): self._child(key, value, f".{key}") for key, value in mapping.items()}
 
-    def each(self) -> list["Field"]:
+    def each(self) -> list[Field]:
         """The fields of a list."""
         items = self._check_type(list, "a list", [])
         return [self._child(index, value, f"[{index}]") for index, value in enumerate(items)]
 
-    def _child(self, key: object, value: object, suffix: str) -> "Field":
+    def _child(self, key: object, value: object, suffix: str) -> Field:
         if key not in self._children:
             self._children[key] = Field(value, self.origin, (self.path + suffix).removeprefix("."))
         return self._children[key]
@@ -139,22 +139,22 @@ class Field:
         """An error that names this field."""
         return InvalidArgumentError(f"{self.origin}: {self.path or 'the object'} {problem}")
 
-    def kept(self, where: str) -> "Field":
+    def kept(self, where: str) -> Field:
         """Record that the stack has the same value at `where`."""
         return self._mark(Outcome.KEPT, where)
 
-    def to(self, what: str) -> "Field":
+    def to(self, what: str) -> Field:
         """Record that the field is translated to `what`.
 
         This covers the fields inside it that have been read.
         """
         return self._mark(Outcome.TRANSLATED, what)
 
-    def left_out(self, why: str) -> "Field":
+    def left_out(self, why: str) -> Field:
         """Record why the field, with everything in it, is left out."""
         return self._mark(Outcome.LEFT_OUT, why)
 
-    def _mark(self, outcome: Outcome, text: str) -> "Field":
+    def _mark(self, outcome: Outcome, text: str) -> Field:
         self._line = ReportLine(outcome, self.path, text)
         return self
 

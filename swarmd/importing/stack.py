@@ -87,7 +87,7 @@ class Section:
         if value not in values:
             values.append(value)
 
-    def copy(self, source: Field, table: Table) -> "Section":
+    def copy(self, source: Field, table: Table) -> Section:
         """Translate the fields that the table lists."""
         for key, (path, read) in table.items():
             source_field = source[key]
@@ -107,7 +107,7 @@ class Section:
         self.at("deploy.labels")[label] = str(value)
         source.to(f"the label {label}")
 
-    def probe(self, source: Field, label: str, target: "Target", **options: object) -> None:
+    def probe(self, source: Field, label: str, target: Target, **options: object) -> None:
         """Translate a field to a probe label, or leave it out if a manager would refuse it."""
         url = f"{target.scheme}://:{target.port}"
         if target.scheme != "tcp":
@@ -169,7 +169,7 @@ class Section:
             if name != self.name:
                 self.add("networks.default.aliases", name)
 
-    def follow(self, main: "Section") -> None:
+    def follow(self, main: Section) -> None:
         """Make this service a sidecar of `main`: one task beside each task of `main`, in its network."""
         self.put("network_mode", f"service:{main.name}")
         deploy = main.at("deploy")

@@ -76,7 +76,7 @@ class Slots(msgspec.Struct, frozen=True):
         """How many slots connections draw from."""
         return len(self.places) + len(self.empty)
 
-    def changed(self, gone: Collection[str], come: Collection[str]) -> "Slots":
+    def changed(self, gone: Collection[str], come: Collection[str]) -> Slots:
         """Return the slots without the addresses `gone`, and with the addresses `come`.
 
         The other addresses keep their slots, unless the map has to be compacted.
@@ -174,7 +174,7 @@ class Targets(msgspec.Struct, frozen=True):
     #: `addresses`.
     canaries: Canaries | None = None
 
-    def following(self, backends: tuple[Backend, ...], family: Family) -> "Targets":
+    def following(self, backends: tuple[Backend, ...], family: Family) -> Targets:
         """Return the targets updated to `backends`.  Raises ValueError for an invalid address."""
         if backends is self.backends:
             return self

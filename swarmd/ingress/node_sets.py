@@ -45,7 +45,7 @@ class NodeSets(msgspec.Struct, frozen=True):
     #: the subnets of cluster networks in which a node's own address lies
     overlapped: Members[str] = _EMPTY
 
-    def following(self, before: DataPlane, plane: DataPlane) -> "NodeSets | None":
+    def following(self, before: DataPlane, plane: DataPlane) -> NodeSets | None:
         """Return the sets for `plane`, given that `self` has the sets for the older plane `before`.
 
         Returns None if the sets must be rebuilt, as when a node loses an element.  Nodes may share

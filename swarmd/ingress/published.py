@@ -79,7 +79,7 @@ class Published(msgspec.Struct, frozen=True):
         """The service and the backends of each published port."""
         return self.derived.values
 
-    def following(self, plane: DataPlane) -> "Published":
+    def following(self, plane: DataPlane) -> Published:
         """Return the ports updated to `plane`.  Raises ValueError for an invalid address."""
         derived = self.derive(plane)
         return self.having(derived, changed_keys(self.ways, derived.values))
@@ -88,7 +88,7 @@ class Published(msgspec.Struct, frozen=True):
         """Derive the `Way` of each port; this is the first step of `following`."""
         return self.derived.following(plane, sources, _WayBuilder().build)
 
-    def having(self, derived: Derived[Port, Way], ports: Sequence[Port]) -> "Published":
+    def having(self, derived: Derived[Port, Way], ports: Sequence[Port]) -> Published:
         """Return the ports with the result of `derive`; this is the second step of `following`.
 
         `ports` are the ports whose `Way` has changed.
@@ -112,7 +112,7 @@ class Published(msgspec.Struct, frozen=True):
         )
 
     def changes(
-        self, before: "Published", taken: Taken, taken_before: Taken
+        self, before: Published, taken: Taken, taken_before: Taken
     ) -> tuple[list[Way], list[Way]]:
         """Return the old and the new versions of the served ports that changed since `before`.
 

@@ -95,7 +95,7 @@ class _PortTable(msgspec.Struct, frozen=True):
     #: the shared chains, by name
     shared: Mapping[str, _SharedChain] = {}
 
-    def following(self, ports: Published, taken: Taken) -> "_PortTable":
+    def following(self, ports: Published, taken: Taken) -> _PortTable:
         """Return the table updated to these ports, rebuilding only those that changed."""
         old_ways, new_ways = ports.changes(self.ports, taken, self.taken)
         # The old version of everything that changed is removed, and the new version is added.

@@ -48,7 +48,7 @@ _NAMES = re.compile(r"[\w.-]{1,400}", re.ASCII)
 #: A line, with the node and the task that it comes from.
 Found = tuple[NodeID, Origin, bytes]
 #: Starts the search on one node, and yields that node's answers.
-Ask = Callable[[Node, Query], AsyncGenerator[Batch, None]]
+Ask = Callable[[Node, Query], AsyncGenerator[Batch]]
 #: Returns a context in which a search counts against the limits on concurrent searches.
 Counted = Callable[[], contextlib.AbstractContextManager[None]]
 
@@ -67,7 +67,7 @@ class Gatherer:
         #: the caller of each search, and whether it is limited to stacks
         self._running: list[tuple[str, bool]] = []
 
-    async def begin(self, query: Query, caller: str) -> "Gathering":
+    async def begin(self, query: Query, caller: str) -> Gathering:
         """Return a search that has asked no node yet.
 
         Raises InvalidArgumentError for a bad pattern, and PreconditionError for too many searches.
@@ -97,7 +97,7 @@ class Gatherer:
         finally:
             self._running.remove(entry)
 
-    async def _ask(self, node: Node, query: Query) -> AsyncGenerator[Batch, None]:
+    async def _ask(self, node: Node, query: Query) -> AsyncGenerator[Batch]:
         identity = self._identity()
         if node.id == identity.node_id:
             async with contextlib.aclosing(self.own.search(query)) as batches:
@@ -127,7 +127,7 @@ class Gathering:
         self.problems: list[str] = []
         self.unreadable: set[str] = set()
 
-    async def lines(self, view: View, nodes: Sequence[Node]) -> AsyncGenerator[list[Found], None]:
+    async def lines(self, view: View, nodes: Sequence[Node]) -> AsyncGenerator[list[Found]]:
         """Yield the lines of these nodes, in the order of time."""
         loop = asyncio.get_running_loop()
         merged = self._merge(view, nodes)
@@ -152,7 +152,7 @@ class Gathering:
                     if closing:
                         await closing[0]
 
-    async def _merge(self, view: View, nodes: Sequence[Node]) -> AsyncGenerator[list[Found], None]:
+    async def _merge(self, view: View, nodes: Sequence[Node]) -> AsyncGenerator[list[Found]]:
         connect_limit = asyncio.Semaphore(_MAX_PARALLEL_CONNECTS)
         async with contextlib.AsyncExitStack() as stack:
             try:
@@ -180,7 +180,7 @@ class Gathering:
                 )
 
     async def _open(
-        self, node: Node, stream: AsyncGenerator[Batch, None], connect_limit: asyncio.Semaphore
+        self, node: Node, stream: AsyncGenerator[Batch], connect_limit: asyncio.Semaphore
     ) -> None:
         """Wait for the node's first, empty batch, or record in `silent` why there is none."""
         try:
@@ -197,8 +197,8 @@ class Gathering:
         self.silent[node.id] = f"node {node.hostname or node.id} {why}"
 
     async def _read_node(
-        self, view: View, node: Node, stream: AsyncGenerator[Batch, None]
-    ) -> AsyncGenerator[list[Found], None]:
+        self, view: View, node: Node, stream: AsyncGenerator[Batch]
+    ) -> AsyncGenerator[list[Found]]:
         problems: list[str] = []
         unreadable: list[str] = []
         now = asyncio.get_running_loop().time

@@ -233,7 +233,7 @@ class Keeper:
                 raise
         await self._write(origin, draft)
 
-    async def _write(self, origin: Origin, draft: "_Draft") -> None:
+    async def _write(self, origin: Origin, draft: _Draft) -> None:
         if not draft.lines:
             return
         parts_by_task = await self._load_parts()

@@ -74,7 +74,7 @@ def encoded(chunk: LogChunk) -> Iterator[bytes]:
 
 async def from_engine(
     engine: Engine, container_id: str, *, tail: int | None, since: Timestamp
-) -> AsyncGenerator[list[bytes], None]:
+) -> AsyncGenerator[list[bytes]]:
     """Yield a container's lines, in non-empty lists of about `PIECE_BYTES`.  Raises EngineError."""
     chunks = engine.logs(
         container_id,

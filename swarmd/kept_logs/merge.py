@@ -18,7 +18,7 @@ class Source(Generic[T]):
     The stream is not read until the merge has reached the timestamp `begins`.
     """
 
-    def __init__(self, pieces: AsyncGenerator[list[T], None], begins: bytes = b"") -> None:
+    def __init__(self, pieces: AsyncGenerator[list[T]], begins: bytes = b"") -> None:
         self.pieces = pieces
         self.begins = begins
         #: The items that were read and not yet passed on.
@@ -35,7 +35,7 @@ class Source(Generic[T]):
 
 async def rounds(
     sources: Iterable[Source[T]], stamp_of: Callable[[T], bytes]
-) -> AsyncGenerator[list[tuple[Source[T], list[T]]], None]:
+) -> AsyncGenerator[list[tuple[Source[T], list[T]]]]:
     """Yield the items in *rounds*, each a list of (source, items) for the next span of time.
 
     No item of a round is later than an item of the next round, so the caller only has to sort each

@@ -47,13 +47,13 @@ class Searcher:
         self._keeper = keeper
         self._searches = 0
 
-    async def answer(self, _peer: Peer, payload: bytes) -> AsyncGenerator[bytes, None]:
+    async def answer(self, _peer: Peer, payload: bytes) -> AsyncGenerator[bytes]:
         """Answer a manager's `Query` with a stream of `Batch`."""
         async with contextlib.aclosing(self.search(unpack(payload, Query))) as batches:
             async for batch in batches:
                 yield pack(batch)
 
-    async def search(self, query: Query) -> AsyncGenerator[Batch, None]:
+    async def search(self, query: Query) -> AsyncGenerator[Batch]:
         """Yield the matching lines.
 
         The first batch is empty, and comes at once.  Raises SwarmError.
@@ -106,7 +106,7 @@ class _Search:
         #: the services whose log driver the engine cannot read, as an ordered set
         self._unreadable: dict[str, None] = {}
 
-    async def batches(self, keeper: Keeper) -> AsyncGenerator[Batch, None]:
+    async def batches(self, keeper: Keeper) -> AsyncGenerator[Batch]:
         await self._choose_sources(keeper)
         async with contextlib.aclosing(self._search_blocks()) as blocks:
             async for block, numbers in blocks:
@@ -144,7 +144,7 @@ class _Search:
 
     async def _read_container(
         self, keeper: Keeper, origin: Origin, container_id: str
-    ) -> AsyncGenerator[list[bytes], None]:
+    ) -> AsyncGenerator[list[bytes]]:
         query = self._query
         pieces = lines.from_engine(
             self._ports.engine, container_id, tail=query.tail, since=query.since
@@ -169,7 +169,7 @@ class _Search:
             async for piece in self._read_parts(parts):
                 yield piece
 
-    async def _read_parts(self, parts: Sequence[Part]) -> AsyncGenerator[list[bytes], None]:
+    async def _read_parts(self, parts: Sequence[Part]) -> AsyncGenerator[list[bytes]]:
         tail = self._query.tail
         lines_before_tail = 0 if tail is None else sum(part.lines for part in parts) - tail
         for part in parts:
@@ -186,7 +186,7 @@ class _Search:
             except (OSError, zlib.error) as error:
                 self._problems[f"the kept log {part.name} cannot be read: {error}"] = None
 
-    async def _read_file(self, name: str) -> AsyncGenerator[list[bytes], None]:
+    async def _read_file(self, name: str) -> AsyncGenerator[list[bytes]]:
         inflater = zlib.decompressobj(GZIP)
         offset = 0
         rest = b""
@@ -203,7 +203,7 @@ class _Search:
             yield piece
             await asyncio.sleep(0)
 
-    async def _read_blocks(self) -> AsyncGenerator[_Block, None]:
+    async def _read_blocks(self) -> AsyncGenerator[_Block]:
         now = asyncio.get_running_loop().time
         max_bytes = BLOCK_BYTES if self._query.pattern else PIECE_BYTES
         block = _Block()
@@ -218,7 +218,7 @@ class _Search:
         if block.rounds:
             yield block
 
-    async def _search_blocks(self) -> AsyncGenerator[tuple[_Block, Sequence[int]], None]:
+    async def _search_blocks(self) -> AsyncGenerator[tuple[_Block, Sequence[int]]]:
         """Yield each block with the indexes of its matching lines.
 
         grep searches one block while the next block is read.

@@ -31,7 +31,7 @@ class NextStep(NamedTuple):
     #: whether only an administrator may run the command
     needs_administrator: bool = False
     #: the steps that must follow this one, in order; their own `then` is empty
-    then: Sequence["NextStep"] = ()
+    then: Sequence[NextStep] = ()
 
     @property
     def line(self) -> str:

@@ -214,7 +214,7 @@ class Members(Set[K]):  # noqa: PLW1641 - a hash would read all members
     def __init__(self, members: Iterable[K] = ()) -> None:
         self._table: Mapping[K, None] = dict.fromkeys(members)
 
-    def edited(self, gone: Iterable[K], come: Iterable[K]) -> "Members[K]":
+    def edited(self, gone: Iterable[K], come: Iterable[K]) -> Members[K]:
         """Return a copy with `gone` removed and `come` added, or this set if nothing changes."""
         table = edited(self._table, gone, dict.fromkeys(come))
         if table is self._table:
@@ -223,7 +223,7 @@ class Members(Set[K]):  # noqa: PLW1641 - a hash would read all members
         copy._table = table
         return copy
 
-    def __sub__(self, other: Set[Any]) -> "Members[K]":
+    def __sub__(self, other: Set[Any]) -> Members[K]:
         is_small = isinstance(self._table, dict) and len(self._table) <= COMPARED_SIZE
         if isinstance(other, Members) and not is_small:
             return Members(filter(self.__contains__, changed_keys(other._table, self._table)))

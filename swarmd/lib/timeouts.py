@@ -17,7 +17,7 @@ class Timeouts:
         self._deadlines: dict[Timeout, float] = {}
         self._has_timer = False
 
-    def start(self) -> "Timeout":
+    def start(self) -> Timeout:
         """Start a timeout for the current task.  Enter it at once."""
         task = asyncio.current_task()
         assert task is not None
@@ -48,7 +48,7 @@ class Timeout:
 
     __slots__ = ("_cancellations", "_deadlines", "task")
 
-    def __init__(self, task: asyncio.Task[Any], deadlines: dict["Timeout", float]) -> None:
+    def __init__(self, task: asyncio.Task[Any], deadlines: dict[Timeout, float]) -> None:
         self.task = task
         self._deadlines = deadlines
         self._cancellations = task.cancelling()

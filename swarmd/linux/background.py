@@ -106,7 +106,7 @@ def runs_replaced_code(pid: int) -> bool:
     """Whether an update has replaced the process's program, or one of its libraries.  Blocks."""
     try:
         maps = Path(f"/proc/{pid}/maps").read_text(errors="surrogateescape")
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return False
     # In a row of the memory map, column 1 has the permissions and column 5 the file.
     rows = (line.split(maxsplit=5) for line in maps.splitlines() if line.endswith(" (deleted)"))

@@ -81,7 +81,7 @@ class FileDisk:
             path.unlink()
             _sync_folder(path.parent)
 
-    def open(self, name: str) -> "OpenFile":
+    def open(self, name: str) -> OpenFile:
         """Open a file for reading and writing; a missing one is created empty, durably."""
         path = self._path(name)
         _make_folder(path.parent)

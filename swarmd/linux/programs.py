@@ -117,7 +117,7 @@ async def run(  # noqa: PLR0913 - options of a process
     }
 
     # This avoids asyncio's subprocesses, for the reasons in `kernel._Command`.
-    def start() -> "subprocess.Popen[bytes]":
+    def start() -> subprocess.Popen[bytes]:
         if volumes:
             enter_directory(cwd)
         return subprocess.Popen(
@@ -184,12 +184,12 @@ def _set_thread_hostname(hostname: str) -> None:
 
 @contextlib.asynccontextmanager
 async def _manage_process(
-    start: Callable[[], "subprocess.Popen[bytes]"],
+    start: Callable[[], subprocess.Popen[bytes]],
     volumes: Sequence[str],
     old_kernel: OldKernel,
     hostname: str,
     binds: Mapping[str, str] | None,
-) -> AsyncIterator["subprocess.Popen[bytes]"]:
+) -> AsyncIterator[subprocess.Popen[bytes]]:
     """Start a process, confined if it walks volumes, and end it afterwards."""
     async with contextlib.AsyncExitStack() as stack:
         if volumes or hostname:
@@ -251,7 +251,7 @@ async def _read_chunks(descriptor: int) -> AsyncIterator[bytes]:
             yield data
 
 
-async def _wait_for_exit(process: "subprocess.Popen[bytes]", within_s: float = math.inf) -> None:
+async def _wait_for_exit(process: subprocess.Popen[bytes], within_s: float = math.inf) -> None:
     """Wait for the exit of a process that has closed its output or was signalled."""
     now = asyncio.get_running_loop().time
     deadline = now() + within_s
@@ -260,7 +260,7 @@ async def _wait_for_exit(process: "subprocess.Popen[bytes]", within_s: float = m
         await asyncio.sleep(_POLL_INTERVAL_S)
 
 
-async def _end(process: "subprocess.Popen[bytes]") -> None:
+async def _end(process: subprocess.Popen[bytes]) -> None:
     """End the process if it still runs, and then kill its children."""
     try:
         for signal_number in (signal.SIGINT, signal.SIGKILL):

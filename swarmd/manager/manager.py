@@ -402,16 +402,14 @@ class Manager:
 
     def _admit_session(
         self, peer: Peer, payload: bytes
-    ) -> Awaitable[bytes] | AsyncGenerator[bytes, None]:
+    ) -> Awaitable[bytes] | AsyncGenerator[bytes]:
         """Open a session, unless the node is too old.  Even a leader that waits hears its level."""
         if self.raft.leading_term() is not None:
             level = unpack(payload, SessionRequest).description.feature_level
             self.old_nodes.admit(peer.node_id, level)
         return self._dispatcher_stream(self._session)(peer, payload)
 
-    def _session(
-        self, dispatcher: Dispatcher, peer: Peer, payload: bytes
-    ) -> AsyncGenerator[bytes, None]:
+    def _session(self, dispatcher: Dispatcher, peer: Peer, payload: bytes) -> AsyncGenerator[bytes]:
         """Open a session.
 
         This manager's own agent connects locally, so it is recorded with the host's public address,
@@ -445,11 +443,11 @@ class Manager:
         return lambda peer, payload: answer(self._require_loops().operations, peer, payload)
 
     def _dispatcher_stream(
-        self, start: Callable[[Dispatcher, Peer, bytes], AsyncGenerator[bytes, None]]
+        self, start: Callable[[Dispatcher, Peer, bytes], AsyncGenerator[bytes]]
     ) -> Handler:
         """Return a handler for a stream of the current dispatcher.  It ends with the term."""
 
-        async def handler(peer: Peer, payload: bytes) -> AsyncGenerator[bytes, None]:
+        async def handler(peer: Peer, payload: bytes) -> AsyncGenerator[bytes]:
             items = start(self._require_loops().dispatcher, peer, payload)
             try:
                 async for item in items:
@@ -481,7 +479,7 @@ class Manager:
             raise NoLeaderError
         return answer_needed(self.store.view(), payload)
 
-    def _copy_image(self, peer: Peer, payload: bytes) -> AsyncGenerator[bytes, None]:
+    def _copy_image(self, peer: Peer, payload: bytes) -> AsyncGenerator[bytes]:
         view = self.store.view()
         find_copy = self._hooks.node.find_copy
         return send_image(

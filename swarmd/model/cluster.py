@@ -232,7 +232,7 @@ class Cluster(Record, frozen=True, kw_only=True):
     def __repr__(self) -> str:
         return redacted(self, "root_key", "gossip_keys")
 
-    def with_expired_gossip_keys(self, now: Timestamp) -> "Cluster":
+    def with_expired_gossip_keys(self, now: Timestamp) -> Cluster:
         """Return a copy whose gossip keys are so overdue that the leader replaces all of them."""
         return msgspec.structs.replace(self, gossip_keys_since=now - GOSSIP_KEY_LIFE)
 

@@ -86,7 +86,7 @@ def _normalize_claims(text: str) -> str:
     try:
         claims = json.loads(text) if len(text) <= _MAX_JWT_CHARS else None
         canonical = json.dumps(claims, sort_keys=True, separators=(",", ":"), allow_nan=False)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         canonical = ""
     if not canonical.startswith("{") or len(canonical) > _MAX_JWT_CHARS:
         raise InvalidArgumentError(

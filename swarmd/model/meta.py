@@ -18,7 +18,7 @@ class Meta(Record, frozen=True, kw_only=True, gc=False):
     created_at: Timestamp = 0
     updated_at: Timestamp = 0
 
-    def written(self, version: Version, now: Timestamp, *, spec: bool) -> "Meta":
+    def written(self, version: Version, now: Timestamp, *, spec: bool) -> Meta:
         """Return the metadata after a write at index `version`.
 
         `spec` says whether the write changed the spec.

@@ -92,7 +92,7 @@ class TLSInfo(Record, frozen=True, kw_only=True):
     cert_issuer_public_key: str = ""
 
     @classmethod
-    def of(cls, trust_root: str, issuer: CertificateFacts) -> "TLSInfo":
+    def of(cls, trust_root: str, issuer: CertificateFacts) -> TLSInfo:
         """Build the info from the trusted root and the details of the issuer."""
         return cls(
             trust_root=trust_root,

@@ -110,7 +110,7 @@ class AnswerCheck(Record, frozen=True, kw_only=True):
     #: when the check last became FAILED; a retry keeps this time
     failed_at: Timestamp = 0
 
-    def retry(self) -> "AnswerCheck":
+    def retry(self) -> AnswerCheck:
         """Return the check as it is after a user has asked for the same version again."""
         if self.state is not CheckState.FAILED:
             return self
@@ -176,13 +176,13 @@ class UpdateStatus(Record, frozen=True, kw_only=True):
         """The warning in the message, which outlasts the update.  It is usually empty."""
         return self.message.partition(_WARNING_SEPARATOR)[2]
 
-    def kept_pause(self, now: Timestamp) -> "UpdateStatus | None":
+    def kept_pause(self, now: Timestamp) -> UpdateStatus | None:
         """Return the status that carries a user's pause over to the next version, if there is one."""
         if self.awaits is not Awaited.RESUME:
             return None
         return msgspec.structs.replace(self, started_at=now, slots=0, failed_tasks=())
 
-    def begun_anew(self, now: Timestamp) -> "UpdateStatus | None":
+    def begun_anew(self, now: Timestamp) -> UpdateStatus | None:
         """Return the status for a next version that keeps the canaries.
 
         The result is None unless the canaries await a decision.  They are running already, so
@@ -194,7 +194,7 @@ class UpdateStatus(Record, frozen=True, kw_only=True):
             state=self.state, started_at=now, message=UPDATE_IN_PROGRESS, slots=self.slots
         )
 
-    def after_pull(self, error: str = "") -> "UpdateStatus":
+    def after_pull(self, error: str = "") -> UpdateStatus:
         """Return the status after the wait for the pre-pull has ended."""
         message = self.message if self.awaits else UPDATE_IN_PROGRESS
         return msgspec.structs.replace(self, is_pulling=False, pull_error=error, message=message)
@@ -260,7 +260,7 @@ class Following(Record, frozen=True, kw_only=True):
     #: digest → a node's architecture → a hash of the manifests for it, or "" if there are none
     manifests: Mapping[str, Mapping[str, str]] = {}
 
-    def without_offer(self) -> "Following":
+    def without_offer(self) -> Following:
         """Return a copy in which no new image is on offer."""
         return msgspec.structs.replace(self, is_offered=False, pending_since=0, obstacle="")
 
@@ -329,7 +329,7 @@ class Service(Record, frozen=True, kw_only=True, weakref=True):
         """Whether a user has stopped the service."""
         return self.order is Order.STOP
 
-    def resume(self) -> "Service":
+    def resume(self) -> Service:
         """Return the service after a client's update, rollback or run, which each end a stop."""
         return msgspec.structs.replace(self, order=Order.RESUME) if self.is_stopped else self
 

@@ -415,12 +415,12 @@ class Task(Record, frozen=True, kw_only=True, gc=False):
             return msgspec.structs.replace(status, state=TaskState.FAILED, err=OVERDUE)
         return status
 
-    def asked_to(self, desired: TaskState) -> "Task":
+    def asked_to(self, desired: TaskState) -> Task:
         """Return a copy with a new desired state, which must not be lower."""
         assert desired.rank >= self.desired_state.rank, (self.id, self.desired_state, desired)
         return msgspec.structs.replace(self, desired_state=desired)
 
-    def observed(self, status: TaskStatus, now: Timestamp) -> "Task":
+    def observed(self, status: TaskStatus, now: Timestamp) -> Task:
         """Return a copy with the status observed at cluster time `now`.  The state never falls."""
         assert status.state.rank >= self.state.rank, (self.id, self.state, status.state)
         observed_at = self.observed_at if status.state is self.state else now
@@ -431,7 +431,7 @@ class Task(Record, frozen=True, kw_only=True, gc=False):
             self, status=status, observed_at=observed_at, running_at=running_at
         )
 
-    def assigned_to(self, node_id: NodeID, message: str, now: Timestamp) -> "Task":
+    def assigned_to(self, node_id: NodeID, message: str, now: Timestamp) -> Task:
         """Return a copy that is ASSIGNED to the node.  A task's node never changes afterwards."""
         assert self.node_id in ("", node_id), (self.id, self.node_id, node_id)
         assert self.state.rank < TaskState.ASSIGNED.rank, (self.id, self.state)

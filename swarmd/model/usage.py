@@ -68,7 +68,7 @@ class Series(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     #: the good answers, for each class of `ports.proxy.ANSWER_TIMES_MS`
     answer_times: Annotated[Sequence[Points], msgspec.Meta(max_length=_MAX_TIME_CLASSES)] = ()
 
-    def plus(self, other: "Series") -> "Series":
+    def plus(self, other: Series) -> Series:
         """Add two series that end at the same moment."""
         times = zip_longest(self.answer_times, other.answer_times, fillvalue=())
         return Series(

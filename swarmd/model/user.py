@@ -22,7 +22,7 @@ class UserRole(enum.Enum):
     DEPLOY = "deploy"
     ADMINISTER = "administer"
 
-    def includes(self, other: "UserRole") -> bool:
+    def includes(self, other: UserRole) -> bool:
         """Whether this role may use all routes that `other` may."""
         return _RANK[self] >= _RANK[other]
 

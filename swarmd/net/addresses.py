@@ -23,7 +23,7 @@ def ip_in(address: str) -> str:
     try:
         host, _port = split_address(Address(address))
         ip = str(ipaddress.ip_address(host))
-    except (InvalidArgumentError, ValueError):
+    except InvalidArgumentError, ValueError:
         return ""
     return "" if "%" in ip else ip
 

@@ -132,7 +132,7 @@ class RpcConnection:
             case reason:
                 raise _make_no_answer_error(method, reason, is_write=is_write)
 
-    async def stream(self, method: str, payload: bytes) -> AsyncGenerator[bytes, None]:
+    async def stream(self, method: str, payload: bytes) -> AsyncGenerator[bytes]:
         """Yield a stream's items until its handler ends.  Raises its error, or UnavailableError.
 
         Closing the generator early (`contextlib.aclosing`) cancels the handler.

@@ -59,7 +59,7 @@ class Quota:
             self._total == self._max_total or len(self._entries.get(who, ())) >= self._max_per_peer
         )
 
-    def enter(self, who: str, entry: "QuotaEntry") -> bool:
+    def enter(self, who: str, entry: QuotaEntry) -> bool:
         """Count a connection of the peer `who`, perhaps evicting another.  Return False if refused."""
         network = who if self._max_total is None else network_of(who)
         peer_count = len(self._entries.get(who, ()))
@@ -91,7 +91,7 @@ class Quota:
         network = self._network_by_peer[who]
         return self._count_by_network[network], len(self._entries[who])
 
-    def leave(self, who: str, entry: "QuotaEntry") -> None:
+    def leave(self, who: str, entry: QuotaEntry) -> None:
         """Release a connection of `who`.  Call once for each successful `enter`."""
         network = self._network_by_peer[who]
         self._total -= 1

@@ -37,7 +37,7 @@ from swarmd.ports import Connection, Peer
 log = logging.getLogger(__name__)
 
 #: A handler answers with one payload, or with a stream of them.
-Handler = Callable[[Peer, bytes], Awaitable[bytes] | AsyncGenerator[bytes, None]]
+Handler = Callable[[Peer, bytes], Awaitable[bytes] | AsyncGenerator[bytes]]
 #: Returns the current handler of a method, or None if this node does not answer it now.
 Find = Callable[[str], Handler | None]
 #: Raises NotPermittedError if the peer may not call the method.
@@ -178,7 +178,7 @@ class _Server:
             self._held_bytes -= size_bytes
 
     async def _answer_stream(
-        self, call: Call, items: Awaitable[bytes] | AsyncGenerator[bytes, None]
+        self, call: Call, items: Awaitable[bytes] | AsyncGenerator[bytes]
     ) -> None:
         if not isinstance(items, AsyncGenerator):
             if isinstance(items, Coroutine):
@@ -203,9 +203,7 @@ class _Server:
         return handler
 
 
-async def _await_reply(
-    method: str, result: Awaitable[bytes] | AsyncGenerator[bytes, None]
-) -> bytes:
+async def _await_reply(method: str, result: Awaitable[bytes] | AsyncGenerator[bytes]) -> bytes:
     if isinstance(result, AsyncGenerator):
         raise InvalidArgumentError(f"{method} answers with a stream")
     return await result

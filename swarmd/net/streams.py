@@ -70,7 +70,7 @@ class TLSNetwork:
         address: Address,
         credentials: Callable[[], Credentials],
         accept: Callable[[Connection], Awaitable[None]],
-    ) -> "StreamListener":
+    ) -> StreamListener:
         """Serve connections; port 0 takes a free one.
 
         Each connection gets a task that runs `accept`, and is closed when that returns.  Errors
@@ -85,7 +85,7 @@ class TLSNetwork:
         )
         return listener
 
-    async def connect(self, address: Address, credentials: Credentials) -> "StreamConnection":
+    async def connect(self, address: Address, credentials: Credentials) -> StreamConnection:
         """Open a connection.
 
         Raises ConnectionError (refusal, timeout, handshake) with the address.
@@ -127,7 +127,7 @@ class TLSNetwork:
 
     async def open_datagrams(
         self, address: Address, receive: Callable[[bytes, Address], None]
-    ) -> "UDPDatagrams":
+    ) -> UDPDatagrams:
         """Bind a UDP socket; port 0 takes a free port.
 
         Raises OSError if the address cannot be bound.
@@ -221,7 +221,7 @@ class StreamListener:
             )
         return entry.take(quota, who)
 
-    def _on_handshake_done(self, connection: "StreamConnection", entry: QuotaEntry) -> None:
+    def _on_handshake_done(self, connection: StreamConnection, entry: QuotaEntry) -> None:
         """Count the connection against its peer's quota, and serve it if there is room."""
         peer = connection.peer
         if peer.node_id:
@@ -235,7 +235,7 @@ class StreamListener:
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 
-    async def _serve(self, connection: "StreamConnection") -> None:
+    async def _serve(self, connection: StreamConnection) -> None:
         try:
             await self._accept(connection)
         except ConnectionError as error:
@@ -254,7 +254,7 @@ class _IncomingProtocol(TLSProtocol):
         self,
         context: ssl.SSLContext,
         on_connected: Callable[[QuotaEntry, str], None],
-        on_handshake_done: Callable[["StreamConnection", QuotaEntry], None],
+        on_handshake_done: Callable[[StreamConnection, QuotaEntry], None],
     ) -> None:
         super().__init__(
             context,
@@ -288,7 +288,7 @@ class _IncomingProtocol(TLSProtocol):
 class StreamConnection(asyncio.Protocol):
     """A Connection: frames on a TLS transport.  `ready` is called once it is usable."""
 
-    def __init__(self, ready: Callable[["StreamConnection"], None]) -> None:
+    def __init__(self, ready: Callable[[StreamConnection], None]) -> None:
         self._ready = ready
         self._transport: asyncio.Transport | None = None
         self._peer = Peer()
@@ -448,7 +448,7 @@ class StreamConnection(asyncio.Protocol):
 
 
 def _client_protocol(
-    credentials: Credentials, connected: "asyncio.Future[StreamConnection]"
+    credentials: Credentials, connected: asyncio.Future[StreamConnection]
 ) -> TLSProtocol:
     """Return a client's protocol, which resolves `connected` with the connection or an error."""
 

@@ -45,7 +45,7 @@ class LivenessProbe:
                 )
         except ConnectionRefusedError:
             return Answer.REFUSED
-        except (TimeoutError, ConnectionError):
+        except TimeoutError, ConnectionError:
             return Answer.SILENT
         connection.close()
         return Answer.ALIVE if connection.peer.node_id == node.id else Answer.ANOTHER

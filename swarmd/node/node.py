@@ -292,7 +292,7 @@ class Node:
     def _own(self) -> Identity:
         return self.identity
 
-    def _manager(self) -> "Manager | None":
+    def _manager(self) -> Manager | None:
         return self.manager
 
     def _tasks(self) -> list[Local]:
@@ -362,7 +362,7 @@ class Node:
         self.take_overs.own.on_containers_changed()
         self._inventory_source.on_change()
 
-    def _on_manager(self, manager: "Manager | None") -> None:
+    def _on_manager(self, manager: Manager | None) -> None:
         self.manager = manager
         if manager is not None:
             self._hooks.api.on_store(manager.store)

@@ -44,7 +44,7 @@ class RpcDispatcher:
         #: `give_up` is called.
         self._receive_timeout: asyncio.Timeout | None = None
 
-    async def open(self, request: SessionRequest) -> AsyncGenerator[SessionMessage, None]:
+    async def open(self, request: SessionRequest) -> AsyncGenerator[SessionMessage]:
         """See `DispatcherClient`.  Also raises UnavailableError after `give_up`."""
         items = self._links.stream(self.address, methods.SESSION, pack(request))
         try:
@@ -55,7 +55,7 @@ class RpcDispatcher:
             self.is_follower = True
             raise
 
-    async def _receive_next(self, items: AsyncGenerator[bytes, None]) -> bytes | None:
+    async def _receive_next(self, items: AsyncGenerator[bytes]) -> bytes | None:
         now = asyncio.get_running_loop().time()
         deadline = now if self._is_given_up else None
         try:
@@ -73,13 +73,13 @@ class RpcDispatcher:
         self._is_given_up = True
         expire(self._receive_timeout)
 
-    async def assignments(self, session_id: str) -> AsyncGenerator[Assignments, None]:
+    async def assignments(self, session_id: str) -> AsyncGenerator[Assignments]:
         """See `DispatcherClient`."""
         payload = session_id.encode()
         async for item in self._links.stream(self.address, methods.ASSIGNMENTS, payload):
             yield unpack(item, Assignments)
 
-    async def log_subscriptions(self, session_id: str) -> AsyncGenerator[LogSubscription, None]:
+    async def log_subscriptions(self, session_id: str) -> AsyncGenerator[LogSubscription]:
         """See `DispatcherClient`."""
         payload = session_id.encode()
         async for item in self._links.stream(self.address, methods.LOG_SUBSCRIPTIONS, payload):

@@ -130,7 +130,7 @@ class Identity(msgspec.Struct, frozen=True, kw_only=True):
         """Whether the node's keys are still encrypted with the unlock key."""
         return bool(self.sealed)
 
-    def at(self, listen: Address, advertise: Address) -> "Identity":
+    def at(self, listen: Address, advertise: Address) -> Identity:
         """Return a copy of this identity with other listen and advertise addresses."""
         return msgspec.structs.replace(
             self,

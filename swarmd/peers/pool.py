@@ -105,9 +105,7 @@ class ConnectionPool:
         link = await self.to(address)
         return await link.call(method, payload, timeout_s=timeout_s, is_write=is_write)
 
-    async def stream(
-        self, address: str, method: str, payload: bytes
-    ) -> AsyncGenerator[bytes, None]:
+    async def stream(self, address: str, method: str, payload: bytes) -> AsyncGenerator[bytes]:
         """Like `RpcConnection.stream`.  Also raises UnavailableError if the node is unreachable."""
         link = await self.to(address)
         items = link.stream(method, payload)

@@ -69,7 +69,7 @@ def opened(identity: Identity, key: bytes, crypto: Crypto) -> Identity:
         raise WrongKeyError(_WRONG_KEY_MESSAGE)
     try:
         keys = msgspec.msgpack.decode(crypto.unseal(key, nonce, ciphertext), type=_Keys)
-    except (WireError, msgspec.DecodeError):
+    except WireError, msgspec.DecodeError:
         raise WrongKeyError(_WRONG_KEY_MESSAGE) from None
     return _replace(
         identity,

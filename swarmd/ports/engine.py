@@ -335,7 +335,7 @@ class Engine(Protocol):
         """
         ...
 
-    def export_directory(self, container_id: str, path: str) -> AsyncGenerator[bytes, None]:
+    def export_directory(self, container_id: str, path: str) -> AsyncGenerator[bytes]:
         """Stream a tar archive of a directory in a container, which may be stopped."""
         ...
 
@@ -413,7 +413,7 @@ class Engine(Protocol):
         """Remove an image, but not its parents.  False if it is in use."""
         ...
 
-    def save_image(self, image_id: str) -> AsyncGenerator[bytes, None]:
+    def save_image(self, image_id: str) -> AsyncGenerator[bytes]:
         """Return the archive of `docker save`, in chunks."""
         ...
 

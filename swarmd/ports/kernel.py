@@ -309,14 +309,14 @@ class Kernel(Protocol):
         """Whether this machine has any IPv6 address.  A cheap check."""
         ...
 
-    def links_gone(self) -> AsyncGenerator[str, None]:
+    def links_gone(self) -> AsyncGenerator[str]:
         """Yield the name of each link that is deleted from now on.
 
         An empty name means that a routing rule was deleted, or that events were missed.
         """
         ...
 
-    def rules_touched(self) -> AsyncGenerator[tuple[str, str], None]:
+    def rules_touched(self) -> AsyncGenerator[tuple[str, str]]:
         """Yield (table, chain) wherever firewall rules are added or deleted from now on.
 
         The chain is empty for a deleted table.  Both are empty if events were missed.

@@ -141,7 +141,7 @@ class ProxyRoute(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         return Targets(self.target, exceptions)
 
     @property
-    def key(self) -> "RouteKey":
+    def key(self) -> RouteKey:
         """The key under which the route's requests are counted."""
         return self.service_id, self.host + self.path
 
@@ -210,7 +210,7 @@ class Counts(msgspec.Struct, frozen=True, gc=False):
     #: further attempts to reach a task; a request that waits makes one each second
     retries: int = 0
 
-    def plus(self, other: "Counts", factor: int = 1) -> "Counts":
+    def plus(self, other: Counts, factor: int = 1) -> Counts:
         """Return the sum or, with `factor` -1, the difference."""
         return Counts(
             requests=self.requests + factor * other.requests,

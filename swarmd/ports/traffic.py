@@ -38,7 +38,7 @@ class Tally(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, gc=Fa
     #: For a task, how many of the `client_errors` were 401, estimated from the log.
     unauthorized: Count = 0
 
-    def __add__(self, other: "Tally") -> "Tally":
+    def __add__(self, other: Tally) -> Tally:
         return Tally(
             requests=self.requests + other.requests,
             errors=self.errors + other.errors,

@@ -65,7 +65,7 @@ class Tree(Protocol):
         """Return when the volume was created or imported on this node, or a later time."""
         ...
 
-    def stage(self, path: str, source: "bytes | tuple[Tree, str]") -> str:
+    def stage(self, path: str, source: bytes | tuple[Tree, str]) -> str:
         """Prepare a file's content where no container sees it.  Returns its SHA-256."""
         ...
 
@@ -80,7 +80,7 @@ class Tree(Protocol):
         """Remove a file, a link or an empty directory."""
         ...
 
-    def move(self, name: str, target: "Tree") -> None:
+    def move(self, name: str, target: Tree) -> None:
         """Move an entry of the root to the root of another volume."""
         ...
 

@@ -325,7 +325,7 @@ class Archive(Protocol):
         """Return the bytes that a snapshot has saved."""
         ...
 
-    def stream(self, repository: Repository, snapshot_id: str) -> AsyncGenerator[bytes, None]:
+    def stream(self, repository: Repository, snapshot_id: str) -> AsyncGenerator[bytes]:
         """Stream the bytes that a snapshot has saved, in chunks, whatever their size."""
         ...
 

@@ -66,7 +66,7 @@ class Configuration(msgspec.Struct, frozen=True):
     voters: tuple[RaftID, ...] = ()
     learners: tuple[RaftID, ...] = ()
 
-    def after(self, change: Change) -> "Configuration":
+    def after(self, change: Change) -> Configuration:
         """Return the configuration with `change` applied; idempotent."""
         voters = set(self.voters)
         learners = set(self.learners)

@@ -106,7 +106,7 @@ class AcmeClient:
                     server_hostname=host,
                 ) as answer:
                     return await _has_body(answer, expected)
-        except (aiohttp.ClientError, OSError):
+        except aiohttp.ClientError, OSError:
             return None
 
 

@@ -314,7 +314,7 @@ def _retry_after(answer: requests.Response) -> Seconds:
         if text.isdecimal():
             return float(text[:9])
         return max(0, _seconds_until(parsedate_to_datetime(text)))
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return 0.0
 
 

@@ -33,7 +33,7 @@ class Published(msgspec.Struct, frozen=True, kw_only=True):
         """The digest without its part for the node's claimed ports, which need no new proxy."""
         return self.digest.partition("-")[0]
 
-    def reopen(self) -> "Published":
+    def reopen(self) -> Published:
         """Return this with the `gated` routes open."""
         routes = list(self.table.routes)
         for index in self.gated:

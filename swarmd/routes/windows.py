@@ -59,7 +59,7 @@ class Summary(msgspec.Struct, kw_only=True, omit_defaults=True):
     #: How many of the logged failures had each cause.
     causes: Annotated[dict[Cause, Count], msgspec.Meta(max_length=_MAX_CAUSES)] = {}
 
-    def add(self, other: "Summary") -> None:
+    def add(self, other: Summary) -> None:
         """Include these requests."""
         self.total += other.total
         _add_tallies(self.tasks, other.tasks)

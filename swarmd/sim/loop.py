@@ -94,7 +94,7 @@ class SimLoop(asyncio.SelectorEventLoop):
     """One loop for all simulated processes."""
 
     #: BaseEventLoop's callbacks that are due
-    _ready: "deque[asyncio.Handle]"
+    _ready: deque[asyncio.Handle]
 
     def __init__(self, seed: int) -> None:
         #: virtual seconds since the beginning

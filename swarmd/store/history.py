@@ -98,7 +98,7 @@ class History(msgspec.Struct, frozen=True, gc=False):
     #: the time of the first of them
     tail_time: Timestamp = 0
 
-    def appended(self, event: Event) -> "History":
+    def appended(self, event: Event) -> History:
         """Return a copy of the log with `event` appended."""
         log = self._rotate(event.time) if self._should_close_chunk(event.time) else self
         data = _encode(event)
@@ -139,7 +139,7 @@ class History(msgspec.Struct, frozen=True, gc=False):
             return False
         return _is_node_status(event)
 
-    def expired(self, now: Timestamp) -> "History":
+    def expired(self, now: Timestamp) -> History:
         """Return the log without the chunks that are too old, even if no event followed them."""
         oldest = self.closed[0].last_time if self.closed else self.tail_time
         return self._rotate(now) if oldest and now - oldest > MAX_AGE else self
@@ -164,7 +164,7 @@ class History(msgspec.Struct, frozen=True, gc=False):
             events.append(data)
         return events
 
-    def _rotate(self, now: Timestamp) -> "History":
+    def _rotate(self, now: Timestamp) -> History:
         """Return the log with its tail closed, and without the chunks beyond its limits."""
         chunks = self.chunks()
         since = self.complete_since
@@ -175,7 +175,7 @@ class History(msgspec.Struct, frozen=True, gc=False):
             chunks = chunks[1:]
         return History(self.max_bytes, self.count, since, chunks)
 
-    def shift_times(self, reset: TimeReset) -> "History":
+    def shift_times(self, reset: TimeReset) -> History:
         """Return the log with its times corrected for a reset of cluster time."""
         chunks = tuple(_shift_chunk(chunk, reset) for chunk in self.chunks())
         return History(self.max_bytes, self.count, reset.shift(self.complete_since), chunks)
@@ -188,7 +188,7 @@ class History(msgspec.Struct, frozen=True, gc=False):
         )
         yield from map(_encode, self.closed)
 
-    def restored(self, slices: Iterator[bytes]) -> "History":
+    def restored(self, slices: Iterator[bytes]) -> History:
         """Read a log with this one's limit from the next slices.  Raises WireError."""
         decode = msgspec.msgpack.decode
         try:

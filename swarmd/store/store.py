@@ -341,7 +341,7 @@ class Store:
             self._fill_batch(batch)
             try:
                 await self._propose(raft, batch)
-            except (EntryTooLargeError, _DecisionFailedError):
+            except EntryTooLargeError, _DecisionFailedError:
                 # Later writes may build on the bad one.  Retry each alone, so that only it fails.
                 await self._propose_each(raft, batch)
         except SwarmError as error:

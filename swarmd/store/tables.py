@@ -57,7 +57,7 @@ class Tables(CopyOnWrite):
     """A view that can be written.  Versions and times are stamped by `store.apply`, not here."""
 
     @classmethod
-    def of(cls, view: View) -> "Tables":
+    def of(cls, view: View) -> Tables:
         """Return a writable fork of `view`."""
         return view.shown_to(cls.__new__(cls))
 

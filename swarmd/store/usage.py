@@ -20,7 +20,7 @@ class NodeUsage(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     nano_cpus: int = 0
     memory_bytes: int = 0
 
-    def plus(self, task: Task, reserved: Reservations, sign: int) -> "NodeUsage":
+    def plus(self, task: Task, reserved: Reservations, sign: int) -> NodeUsage:
         """Return the usage with a task added (`sign` 1) or subtracted (-1)."""
         holds_reservation = reserved is not NOTHING and task.takes_room
         factor = sign if holds_reservation else 0

@@ -132,7 +132,7 @@ class Sampler:
             try:
                 info = info or await self._ports.engine.info()
                 self._disk = await measure_engine_disk(self._ports.meters, info)
-            except (EngineError, OSError):
+            except EngineError, OSError:
                 info = None
                 self._disk = DiskSpace()
             await asyncio.sleep(SAMPLE_S)

@@ -56,7 +56,7 @@ async def finish(connection: Connection) -> None:
             await connection.receive()
 
 
-async def receive_chunks(connection: Connection) -> AsyncGenerator[bytes, None]:
+async def receive_chunks(connection: Connection) -> AsyncGenerator[bytes]:
     """Yield an archive, and close the connection.  Raises UnavailableError unless it is complete."""
     with contextlib.closing(connection):
         while True:

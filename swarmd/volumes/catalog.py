@@ -99,6 +99,6 @@ class Catalog:
 def _find_slot_by_volume(view: View, reference: str) -> tuple[str, int] | None:
     try:
         service, slot = find_slot(view, reference)
-    except (NotFoundError, PreconditionError):
+    except NotFoundError, PreconditionError:
         return None
     return service.name, slot

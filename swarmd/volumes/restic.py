@@ -90,7 +90,7 @@ class _Message(msgspec.Struct):
     total_bytes_processed: int = 0
     backup_start: datetime | None = None
     message: str = ""
-    error: "_Message | None" = None
+    error: _Message | None = None
 
 
 class _ListedSnapshot(msgspec.Struct):
@@ -332,7 +332,7 @@ class Restic:
             file.seek(0)
             return file.read()
 
-    async def stream(self, repository: Repository, snapshot_id: str) -> AsyncGenerator[bytes, None]:
+    async def stream(self, repository: Repository, snapshot_id: str) -> AsyncGenerator[bytes]:
         """See `Archive`."""
         ours, theirs = socket.socketpair()
 
@@ -618,7 +618,7 @@ def _report_unreadable(
 def _parse_message(line: bytes) -> _Message:
     try:
         return msgspec.json.decode(line, type=_Message)
-    except (msgspec.DecodeError, UnicodeDecodeError):
+    except msgspec.DecodeError, UnicodeDecodeError:
         return _Message(message=line.decode(errors="replace"))
 
 

@@ -539,7 +539,7 @@ class Step:
 
     async def _read_repositories(
         self, order: Order
-    ) -> AsyncGenerator[tuple[Repository, Sequence[Snapshot], list[Backup]], None]:
+    ) -> AsyncGenerator[tuple[Repository, Sequence[Snapshot], list[Backup]]]:
         """Yield the service's repository and those of its former names, with snapshots and backups."""
         assert order.repository is not None
         snapshots = await self._archive.snapshots(order.repository, skips_unreadable=True)

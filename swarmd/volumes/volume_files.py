@@ -402,7 +402,7 @@ def _read_stamp(folder: Path) -> bytes | None:
     try:
         with (folder / _STAMP).open("rb") as file:
             return file.read(MAX_STAMP_BYTES)
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return None
     except OSError as error:
         if error.errno not in _DAMAGE_ERRNOS:

@@ -143,9 +143,7 @@ class Twin:
         cut = self.plain
         return Ran(ran.returncode, cut(ran.stdout), cut(ran.stderr))
 
-    def _finished(
-        self, command: list[str], stdin: str | None
-    ) -> "subprocess.CompletedProcess[str]":
+    def _finished(self, command: list[str], stdin: str | None) -> subprocess.CompletedProcess[str]:
         return subprocess.run(
             command,
             env={**os.environ, "FROM_CLIENT": "yes"},

@@ -39,7 +39,7 @@ class Post(NamedTuple):
 
 
 @contextlib.contextmanager
-def open_blog(swarm: RealSwarm, folder: Path) -> Iterator["Blog"]:
+def open_blog(swarm: RealSwarm, folder: Path) -> Iterator[Blog]:
     """An installed site without posts.  The hosts are reset before and after, and form no swarm."""
     swarm.reset()
     with outside_registry(swarm, folder) as registry:

@@ -61,7 +61,7 @@ class Host:
         #: systemd-nspawn
         self._process: subprocess.Popen[bytes] | None = None
 
-    def _start(self, *argv: str, enter: Sequence[str] = ()) -> "subprocess.Popen[bytes]":
+    def _start(self, *argv: str, enter: Sequence[str] = ()) -> subprocess.Popen[bytes]:
         """Run the command that boots it, in a mount namespace of its own, while this thread lives."""
         with (self._folder / "console").open("ab") as console:
             self._process = subprocess.Popen(
@@ -204,7 +204,7 @@ class Booted(Host):
         if self.tried("docker", "image", "inspect", "busybox")[0]:
             self.run("docker", "import", "-", "busybox:latest", data=busybox_tar())
 
-    def connect(self, other: "Booted") -> None:
+    def connect(self, other: Booted) -> None:
         """A cable between the two, until one of them fails.  The other host gets `NEIGHBOUR`."""
         for host in (self, other):
             host.tried("ip", "link", "del", "up0")

@@ -259,7 +259,7 @@ class PlaneCluster:
 
     def ask_until_another(
         self, number: int, address: str, *, task_id: TaskID | None = None
-    ) -> "subprocess.Popen[str]":
+    ) -> subprocess.Popen[str]:
         """One UDP socket that goes on asking: prints who answers first, and who answers then.
 
         On a host, or in the network of a task there.

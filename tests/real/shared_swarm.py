@@ -46,7 +46,7 @@ class SharedSwarm:
     def _is_as_new(self, hosts: RealSwarm) -> bool:
         try:
             return self._new is not None and _state(hosts) == self._new
-        except (LabError, OSError, http.client.HTTPException):  # a daemon is away, or in no swarm
+        except LabError, OSError, http.client.HTTPException:  # a daemon is away, or in no swarm
             return False
 
 

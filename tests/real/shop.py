@@ -40,7 +40,7 @@ _ENV = {"crash": ("env", "-u", "DATABASE_URL")}
 
 
 @contextlib.contextmanager
-def opened(swarm: RealSwarm, folder: Path) -> Iterator["Shop"]:
+def opened(swarm: RealSwarm, folder: Path) -> Iterator[Shop]:
     """A registry with PostgreSQL, and a login to it; nothing is deployed yet.
 
     At the end the hosts must be on, and the first a manager.  They lose the shop's volumes and images.
@@ -128,7 +128,7 @@ class Shop:
         self.environment["SWARMD_TOKEN"] = self.swarmd("token", "create", *rights, "ci").stdout
         self.swarm.eventually("the API listens", lambda: not self._as_ci("node", "ls").returncode)
 
-    def deploy(self, version: str, *flags: str, by: int = 1) -> "subprocess.CompletedProcess[str]":
+    def deploy(self, version: str, *flags: str, by: int = 1) -> subprocess.CompletedProcess[str]:
         """Deploy a version that was pushed, and wait for the outcome.  See `swarmd`."""
         how = ("--detach=false", "--with-registry-auth", "-c", str(self.files / "stack.yml"))
         run = self._as_ci if "SWARMD_TOKEN" in self.environment else self.swarmd
@@ -136,14 +136,14 @@ class Shop:
 
     def _as_ci(
         self, *argv: str, version: str = "", by: int = 1
-    ) -> "subprocess.CompletedProcess[str]":
+    ) -> subprocess.CompletedProcess[str]:
         host = f"https://{self.swarm.ip(by)}:2376"
         with outside(self.swarm) as thread:
             return thread.submit(self.swarmd, *argv, version=version, host=host).result()
 
     def swarmd(
         self, *argv: str, version: str = "", by: int = 1, host: str = ""
-    ) -> "subprocess.CompletedProcess[str]":
+    ) -> subprocess.CompletedProcess[str]:
         """How a command ended.  `stdout` has both streams, as a CI's log has."""
         return subprocess.run(
             [sys.executable, "-m", "swarmd", "--host", host or self.swarm.daemons[by].url, *argv],

@@ -149,7 +149,7 @@ def running_engine(store: str = stores.DEFAULT, programs: Path = ENGINE_BIN) -> 
         shutil.rmtree(folder, ignore_errors=True)
 
 
-def _await_answer(daemon: "subprocess.Popen[bytes]", socket_path: Path, log: Path) -> None:
+def _await_answer(daemon: subprocess.Popen[bytes], socket_path: Path, log: Path) -> None:
     """Returns when the engine answers its API."""
     deadline = time.perf_counter() + stretch(_START_S)
     probe = [DOCKER, "-H", f"unix://{socket_path}", "version"]

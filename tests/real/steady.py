@@ -121,7 +121,7 @@ def _python(program: str) -> list[str]:
 
 
 @contextmanager
-def _results(*clients: "subprocess.Popen[str]") -> Iterator[list[Way]]:
+def _results(*clients: subprocess.Popen[str]) -> Iterator[list[Way]]:
     found: list[Way] = []
     yield found
     for client in clients:
@@ -132,7 +132,7 @@ def _results(*clients: "subprocess.Popen[str]") -> Iterator[list[Way]]:
 
 
 @contextmanager
-def _clients(swarm: RealSwarm, host: str, argv: Sequence[str]) -> Iterator["subprocess.Popen[str]"]:
+def _clients(swarm: RealSwarm, host: str, argv: Sequence[str]) -> Iterator[subprocess.Popen[str]]:
     client = swarm.lab.popen(host, argv, output=subprocess.PIPE)
     try:
         assert client.stdout is not None

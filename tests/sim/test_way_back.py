@@ -77,7 +77,7 @@ async def force(swarm: Swarm, chance: Random) -> bool:
             await forcing
         except BadRequestError:
             return False
-        except (SwarmError, asyncio.CancelledError):
+        except SwarmError, asyncio.CancelledError:
             await asyncio.sleep(1)
         else:
             return True

@@ -50,7 +50,7 @@ class Image(NamedTuple):
     layers: tuple[Layer, ...]
     config: Mapping[str, Any]
 
-    def derived(self, files: Mapping[str, str], **config: Any) -> "Image":
+    def derived(self, files: Mapping[str, str], **config: Any) -> Image:
         """An image on top of this one.  `Env` is added to; other settings are replaced."""
         env = [*self.config.get("Env", ()), *config.get("Env", ())]
         return Image((*self.layers, Layer.of_files(files)), {**self.config, **config, "Env": env})

@@ -97,7 +97,7 @@ class Swarm(Protocol):
         """See `Cluster`."""
         ...
 
-    def discover(self, payload: bytes) -> AsyncGenerator[bytes, None]:
+    def discover(self, payload: bytes) -> AsyncGenerator[bytes]:
         """Call `Discovery.serve` on a manager.  Raises what that raises, or UnavailableError."""
         ...
 
@@ -214,7 +214,7 @@ class Discovery:
             raise NotPermittedError(f"a node may not ask a manager for {question.route}")
         return await self._answer_locally(question)
 
-    async def serve(self, peer: Peer, payload: bytes) -> AsyncGenerator[bytes, None]:
+    async def serve(self, peer: Peer, payload: bytes) -> AsyncGenerator[bytes]:
         """Answer another node's `Question`: yield the status, then the body in chunks.
 
         Raises SwarmError.
@@ -259,15 +259,13 @@ def _wants_cluster_events(question: Question) -> bool:
     return "swarm" in (filters.get("scope") or ("swarm",)) and types != {"container"}
 
 
-async def _interleave(
-    *streams: AsyncGenerator[bytes, None], is_endless: bool
-) -> AsyncGenerator[bytes, None]:
+async def _interleave(*streams: AsyncGenerator[bytes], is_endless: bool) -> AsyncGenerator[bytes]:
     """Yield the chunks of all streams as they come.
 
     With `is_endless`, the end of any stream ends the result, so that the client connects again.
     """
 
-    def next_of(stream: AsyncGenerator[bytes, None]) -> "asyncio.Future[bytes]":
+    def next_of(stream: AsyncGenerator[bytes]) -> asyncio.Future[bytes]:
         return asyncio.ensure_future(anext(stream, b""))  # noqa: TID251 - no group can span a yield
 
     reads = {next_of(stream): stream for stream in streams}

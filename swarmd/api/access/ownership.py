@@ -143,7 +143,7 @@ def visible_id(view: View, rights: Rights, scope: Scope, reference: str) -> str:
     """The id of a stack, service, task, secret or config.  Raises NotFoundError."""
     try:
         identity, is_seen = _look_up(view, rights, scope, reference)
-    except (NotFoundError, AmbiguousError):
+    except NotFoundError, AmbiguousError:
         if not rights.stacks:
             raise
         identity = ""

@@ -206,7 +206,7 @@ def _filter_entries(kind: type, entries: Any, *, with_labels: bool) -> Any:
 
 
 @functools.cache
-def _decoders(*, with_labels: bool) -> Mapping[str, "msgspec.json.Decoder[Any]"]:
+def _decoders(*, with_labels: bool) -> Mapping[str, msgspec.json.Decoder[Any]]:
     hook = functools.partial(_filter_entries, with_labels=with_labels)
     return {
         route: msgspec.json.Decoder(shape, dec_hook=hook)
@@ -239,14 +239,14 @@ async def redacted(route: str, response: Response, *, with_labels: bool) -> Resp
     return msgspec.structs.replace(response, body=body)
 
 
-def _read(decoder: "msgspec.json.Decoder[T]", data: bytes | msgspec.Raw) -> T:
+def _read(decoder: msgspec.json.Decoder[T], data: bytes | msgspec.Raw) -> T:
     try:
         return decoder.decode(data)
     except UNREADABLE as error:
         raise EngineError(502, "the engine's answer cannot be read") from error
 
 
-def _redact_events(decoder: "msgspec.json.Decoder[Any]", lines: bytes) -> bytes:
+def _redact_events(decoder: msgspec.json.Decoder[Any], lines: bytes) -> bytes:
     """Redact the events in complete lines of JSON.
 
     Events of `exec` are dropped entirely, because a filter by prefix could spell out their
@@ -265,8 +265,8 @@ def _redact_events(decoder: "msgspec.json.Decoder[Any]", lines: bytes) -> bytes:
 
 
 async def _redact_event_stream(
-    decoder: "msgspec.json.Decoder[Any]", chunks: AsyncGenerator[bytes, None]
-) -> AsyncGenerator[bytes, None]:
+    decoder: msgspec.json.Decoder[Any], chunks: AsyncGenerator[bytes]
+) -> AsyncGenerator[bytes]:
     rest = b""
     async with contextlib.aclosing(chunks):
         async for chunk in chunks:

@@ -159,7 +159,7 @@ async def _write(writer: asyncio.StreamWriter, data: bytes) -> None:
 
 
 async def _stream(
-    writer: asyncio.StreamWriter, body: AsyncGenerator[bytes, None], *, is_chunked: bool
+    writer: asyncio.StreamWriter, body: AsyncGenerator[bytes], *, is_chunked: bool
 ) -> None:
     async for chunk in body:
         await _write(writer, b"%x\r\n%b\r\n" % (len(chunk), chunk) if is_chunked else chunk)

@@ -54,11 +54,11 @@ def read_resumption(request: Request) -> Resumption | None:
 
 
 def respond_in_pieces(
-    pieces: AsyncGenerator[Piece, None], content_type: str, *, is_tty: bool
+    pieces: AsyncGenerator[Piece], content_type: str, *, is_tty: bool
 ) -> Response:
     """Return the leader's response to a `Resumption`."""
 
-    async def pack_pieces() -> AsyncGenerator[bytes, None]:
+    async def pack_pieces() -> AsyncGenerator[bytes]:
         async with contextlib.aclosing(pieces):
             async for piece in pieces:
                 yield pack(piece)
@@ -94,7 +94,7 @@ class _Relay:
         request = replace(self._request, headers=headers, body=pack(resumption))
         return await self._ask_leader(request)
 
-    async def stream(self, response: Response, *, is_tty: bool) -> AsyncGenerator[bytes, None]:
+    async def stream(self, response: Response, *, is_tty: bool) -> AsyncGenerator[bytes]:
         """Yield the client's bytes, beginning with those of the first leader's response."""
         try:
             while True:
@@ -124,7 +124,7 @@ class _Relay:
         )
 
 
-async def _read_piece(items: AsyncGenerator[bytes, None]) -> Piece | None:
+async def _read_piece(items: AsyncGenerator[bytes]) -> Piece | None:
     """Return the next piece, or None at the end.  Raises TimeoutError if the leader is silent."""
     async with asyncio.timeout(SILENT_LEADER_S):
         item = await anext(items, None)

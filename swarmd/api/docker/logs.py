@@ -132,7 +132,7 @@ async def any_logs(call: Call) -> Response:
 
 def read_tasks(
     call: Call, asked: Asked, tasks: Sequence[Task], reasons: Iterable[str]
-) -> AsyncGenerator[bytes, None]:
+) -> AsyncGenerator[bytes]:
     """Stream these tasks' logs in frames.
 
     `reasons` explain what is already known to be missing.
@@ -248,7 +248,7 @@ class _LogReader:
         #: The selected tasks as last seen.  They provide the details that mark each line.
         self._tasks: dict[TaskID, Task] = {}
 
-    async def stream(self, *, is_tty: bool) -> AsyncGenerator[bytes, None]:
+    async def stream(self, *, is_tty: bool) -> AsyncGenerator[bytes]:
         """Yield a body that no other leader will continue."""
         try:
             async with contextlib.aclosing(self.pieces(LogProgress(), is_tty=is_tty)) as pieces:
@@ -258,7 +258,7 @@ class _LogReader:
         except UnavailableError as error:
             yield wire.incomplete([*self._reasons, str(error)])
 
-    async def pieces(self, progress: LogProgress, *, is_tty: bool) -> AsyncGenerator[Piece, None]:
+    async def pieces(self, progress: LogProgress, *, is_tty: bool) -> AsyncGenerator[Piece]:
         """Yield what comes after `progress`: frames, or plain lines if the task has a terminal.
 
         Raises UnavailableError when this manager no longer leads.

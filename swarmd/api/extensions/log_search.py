@@ -151,7 +151,7 @@ def _list_nodes(view: View, query: Query) -> Sequence[Node]:
 
 async def _stream_results(
     call: Call, log_request: Asked, query: Query, gathering: Gathering
-) -> AsyncGenerator[bytes, None]:
+) -> AsyncGenerator[bytes]:
     async with contextlib.aclosing(
         gathering.lines(call.view, _list_nodes(call.view, query))
     ) as rounds:

@@ -100,7 +100,7 @@ class MergedEvents:
 
     async def _stream(
         self, request: Request, span: _Span, filters: Filters, past: bytes
-    ) -> AsyncGenerator[bytes, None]:
+    ) -> AsyncGenerator[bytes]:
         def is_wanted(event: Event) -> bool:
             is_seen = event.kind == "node" or request.rights.sees(event.stack)
             return is_seen and matches(event, filters)
@@ -129,8 +129,8 @@ class MergedEvents:
             stop()
 
     async def _stream_live(
-        self, request: Request, span: _Span, inbox: "_Inbox"
-    ) -> AsyncGenerator[bytes, None]:
+        self, request: Request, span: _Span, inbox: _Inbox
+    ) -> AsyncGenerator[bytes]:
         """Yield both kinds of events as they come, in whole lines, until the engine's stream ends."""
         path = f"/v{request.version}{_build_target(request, span.now + 1, span.until)}"
         rest = b""

@@ -57,7 +57,7 @@ class _Side(asyncio.Protocol):
     #: This end's transport, set by `connection_made`.
     transport: asyncio.Transport
     #: The other end.  It is set before anything is received.
-    peer: "_Side"
+    peer: _Side
 
     def __init__(self) -> None:
         #: Whether this end has received EOF.

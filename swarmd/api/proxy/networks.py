@@ -291,7 +291,7 @@ class MergedNetworks:
         for seen in prunable(await self._list_cluster_networks(request), filters, self._now()):
             try:
                 await self._cluster.remove(seen.id, request)
-            except (PreconditionError, ConflictError):
+            except PreconditionError, ConflictError:
                 continue  # in use
             except NotManagerError:
                 break  # a worker lists the networks of its containers, but removes none
@@ -405,5 +405,5 @@ def _decode_body(body: bytes, kind: type[R]) -> R:
     """
     try:
         return decode(body, kind)
-    except (msgspec.DecodeError, UnicodeDecodeError):
+    except msgspec.DecodeError, UnicodeDecodeError:
         return kind()

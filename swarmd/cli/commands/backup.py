@@ -187,7 +187,7 @@ def read_backup(file: Path, passphrase_file: str) -> bytes:
         raise InvalidArgumentError(f"{file}: {error}") from error
 
 
-def _format_backup_time(state: "State") -> str:
+def _format_backup_time(state: State) -> str:
     from swarmd.wire.times import rfc3339  # noqa: PLC0415 - keeps `--help` fast
 
     return f"{rfc3339(state.as_of)[:19]}Z"

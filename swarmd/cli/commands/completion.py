@@ -65,7 +65,7 @@ def answer(root: LazyGroup, instruction: str) -> int:
     return 0
 
 
-def items(root: LazyGroup, words: list[str], incomplete: str) -> "Iterable[CompletionItem[str]]":
+def items(root: LazyGroup, words: list[str], incomplete: str) -> Iterable[CompletionItem[str]]:
     """Yield the completions of `incomplete` after `words`."""
     # bash splits --network=back into three words, while the other shells pass it as one.
     words = [word for word in words if word != "="]
@@ -87,7 +87,7 @@ def items(root: LazyGroup, words: list[str], incomplete: str) -> "Iterable[Compl
             if typed.flag is SWARM_OPTION
             else _fetch_names(expectation, _find_host(typed))
         )
-    except (SwarmError, OSError):  # the command itself says what is wrong with its swarm
+    except SwarmError, OSError:  # the command itself says what is wrong with its swarm
         names = []
     help_by_word = {**expectation.words, **dict.fromkeys(names, "")}
     for word, text in help_by_word.items():
@@ -112,7 +112,7 @@ def _fetch_names(expectation: Expected, host: str) -> list[str]:
     endpoint, get_name = _NAME_SOURCES[expectation.named]
     try:
         names = [get_name(item) for item in Client(host, _TIMEOUT_S).list(endpoint)]
-    except (SwarmError, OSError, ValueError, LookupError):
+    except SwarmError, OSError, ValueError, LookupError:
         return []
     return sorted(
         {name + expectation.suffix for name in names if name and _SHELL_SAFE.fullmatch(name)}

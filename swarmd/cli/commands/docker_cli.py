@@ -93,7 +93,7 @@ def _remote_flags(host: str, folder: Path) -> list[str]:
     return ["--config", str(folder), "--host", address, *tls]
 
 
-def _wait_for_exit(docker: "subprocess.Popen[bytes]") -> int:
+def _wait_for_exit(docker: subprocess.Popen[bytes]) -> int:
     """Wait for docker to exit, and return its status as a shell reports it.
 
     Meanwhile this process only keeps the tunnel or the temporary files alive.

@@ -123,7 +123,7 @@ def _is_swarmd(engine: str) -> bool:
     """Whether swarmd answers on the engine's socket, as after `swarmd front on`."""
     try:
         return Client(f"unix://{engine.removeprefix('unix://')}", _TIMEOUT_S).is_swarmd()
-    except (SwarmError, OSError):
+    except SwarmError, OSError:
         return False
 
 

@@ -259,10 +259,10 @@ def _run_checked(*argv: str) -> None:
     _raise_if_failed(_run(*argv))
 
 
-def _raise_if_failed(process: "subprocess.CompletedProcess[str]") -> None:
+def _raise_if_failed(process: subprocess.CompletedProcess[str]) -> None:
     if process.returncode:
         raise UnavailableError(f"{' '.join(process.args)}: {process.stderr.strip() or 'it failed'}")
 
 
-def _run(*argv: str) -> "subprocess.CompletedProcess[str]":
+def _run(*argv: str) -> subprocess.CompletedProcess[str]:
     return subprocess.run(argv, capture_output=True, text=True, check=False)

@@ -137,7 +137,7 @@ def _default_engine(own_host: str) -> str:
 def _is_swarmd(host: str) -> bool:
     try:
         return Client(host, _TIMEOUT_S).is_swarmd()
-    except (ApiError, UnavailableError, ValueError):
+    except ApiError, UnavailableError, ValueError:
         return False  # reading the swarm reports the cause
 
 

@@ -12,7 +12,7 @@ class LabelsCell(str):
     __slots__ = ("by_name",)
     by_name: Mapping[str, str]
 
-    def __new__(cls, labels: Mapping[str, str]) -> "LabelsCell":
+    def __new__(cls, labels: Mapping[str, str]) -> LabelsCell:
         """Join the labels, sorted by key."""
         cell = super().__new__(cls, ",".join(f"{key}={labels[key]}" for key in sorted(labels)))
         cell.by_name = labels

@@ -73,7 +73,7 @@ class Bytes:
 class Listed:
     """A slice."""
 
-    of: "GoType"
+    of: GoType
 
     def value(self, raw: object) -> object:
         """The converted items; null becomes an empty list."""
@@ -85,7 +85,7 @@ class Listed:
 class Mapped:
     """A map with string keys; `index` decides what a missing key gives."""
 
-    of: "GoType" = field(default_factory=Plain)
+    of: GoType = field(default_factory=Plain)
 
     def value(self, raw: object) -> object:
         """The converted entries; null becomes an empty map."""
@@ -97,7 +97,7 @@ class Mapped:
 class Pointer:
     """A pointer, usually to a struct, that may be nil."""
 
-    to: "GoType"
+    to: GoType
 
     def value(self, raw: object) -> object:
         """The converted value, or a nil pointer."""
@@ -111,7 +111,7 @@ class Struct:
     """A struct; its name appears in errors."""
 
     name: str
-    members: "Mapping[str, GoType]"
+    members: Mapping[str, GoType]
 
     def value(self, raw: object) -> object:
         """All members, in their order."""

@@ -83,5 +83,5 @@ def _reword(text: str) -> str:
 def _localize(match: re.Match[str]) -> str:
     try:
         return local_time(match["time"]) if match["time"] else match[0]
-    except (ValueError, OverflowError):  # A container's output may only look like a time.
+    except ValueError, OverflowError:  # A container's output may only look like a time.
         return match[0]

@@ -43,7 +43,7 @@ class ProjectPrinter:
         for line in filter(None, lines):
             click.echo(in_lines(line))
 
-    def print_plan(self, title: str, plan: "Plan", warnings: Iterable[str]) -> None:
+    def print_plan(self, title: str, plan: Plan, warnings: Iterable[str]) -> None:
         """Print the risks, and then what the plan does.  See `word_plan`."""
         self._names = FileNames.from_plan(plan)
         new = [text for text in warnings if text not in self._warned]

@@ -41,7 +41,7 @@ def with_differences(loaded: Loaded, as_compose: Callable[[], Loaded]) -> Loaded
     """Add a note for each key that `swarmd up` would deploy differently, unless it already has one."""
     try:
         compose_reading = as_compose()
-    except (SwarmError, OSError):
+    except SwarmError, OSError:
         return loaded  # Compose would refuse the files, so there is nothing to compare
     noted = {(note.service, note.key.partition(".")[0]) for note in loaded.notes if note.service}
     new_notes = [

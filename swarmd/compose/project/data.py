@@ -102,7 +102,7 @@ class Swarm:
         """Where the homes and the old copies are."""
         return assume_places(self.fetch_places(), self.assumptions)
 
-    def assume(self, assumptions: Sequence[Assumption]) -> "Swarm":
+    def assume(self, assumptions: Sequence[Assumption]) -> Swarm:
         """Return the swarm as it will be after a take-over or an adoption."""
         listed = assume_volumes(self.volumes(), assumptions)
         return replace(self, volumes=lambda: listed, assumptions=(*self.assumptions, *assumptions))

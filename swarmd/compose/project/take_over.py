@@ -132,7 +132,7 @@ class Origin:
         names = {self.name_volume(loaded, use, roots) for use in uses if use.mount.is_writable}
         return names - {""}
 
-    def apply_read_only(self, loaded: Loaded) -> "Origin":
+    def apply_read_only(self, loaded: Loaded) -> Origin:
         """Return the installation with those mounts read-only that have `:ro` in the files.
 
         With `:ro`, the files say that a path holds nothing that the container wrote.

@@ -43,8 +43,8 @@ class Tree:
     covered: frozenset[str] = frozenset()
     #: Whether it is the file of a secret or config.  `uses` then has the mounts that Compose makes.
     is_payload: bool = False
-    outer: "Tree | None" = field(default=None, repr=False)
-    inner: list["Tree"] = field(default_factory=list)
+    outer: Tree | None = field(default=None, repr=False)
+    inner: list[Tree] = field(default_factory=list)
 
     @functools.cached_property
     def writers(self) -> frozenset[str]:
@@ -60,7 +60,7 @@ class Tree:
         """Return a mount of this path that is written with `:rw`, if there is one."""
         return next((use for use in self.uses if use.mount.get("read_only") is False), None)
 
-    def walk(self) -> Iterator["Tree"]:
+    def walk(self) -> Iterator[Tree]:
         """Yield this tree and all trees inside it, each before its own inner ones."""
         pending = [self]
         while pending:
@@ -68,7 +68,7 @@ class Tree:
             yield tree
             pending += reversed(tree.inner)
 
-    def list_outer(self) -> Iterator["Tree"]:
+    def list_outer(self) -> Iterator[Tree]:
         """Yield the trees around it, from the nearest one up."""
         tree = self
         while tree.outer:

@@ -84,7 +84,7 @@ class Document:
     #: The notes on this document, which are added while it is read.
     notes: list[Note] = field(default_factory=list)
     #: The place of the service that each service extends, which is also added while it is read.
-    bases: dict[str, "Place"] = field(default_factory=dict, repr=False, compare=False)
+    bases: dict[str, Place] = field(default_factory=dict, repr=False, compare=False)
     #: The budget, which all documents of a load share.
     budget: Budget = field(default_factory=Budget, repr=False, compare=False)
     _keys: dict[yaml.Node, dict[str, _Child]] = field(
@@ -179,7 +179,7 @@ class Place:
     document: Document
     path: Path = ()
 
-    def __truediv__(self, part: str | int) -> "Place":
+    def __truediv__(self, part: str | int) -> Place:
         return Place(self.document, (*self.path, part))
 
     @property

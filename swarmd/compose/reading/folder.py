@@ -27,7 +27,7 @@ class Folder:
     inner: str = ""
     read_file: ReadFile | None
 
-    def below(self, path: str) -> "Folder":
+    def below(self, path: str) -> Folder:
         """Return the folder at a path relative to this one."""
         return Folder(
             path=posixpath.normpath(posixpath.join(self.path, path)),

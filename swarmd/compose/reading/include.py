@@ -81,14 +81,14 @@ class _Draft:
         reader, at = self.readers[name]
         return reader.with_files(section(entries, name), at)
 
-    def list_conflicts(self, other: "_Draft") -> Iterator[tuple[str, str]]:
+    def list_conflicts(self, other: _Draft) -> Iterator[tuple[str, str]]:
         """Yield the section and name of each entry that the two drafts declare differently."""
         for kind in SECTIONS:
             for name in sorted(section(self.file, kind).keys() & section(other.file, kind).keys()):
                 if self.finish(kind, name) != other.finish(kind, name):
                     yield kind, name
 
-    def add(self, other: "_Draft", at: Place) -> None:
+    def add(self, other: _Draft, at: Place) -> None:
         """Add the other draft's entries, which replace those with the same names."""
         at.spend(_estimate_copy_cost(self.file))
         for kind in SECTIONS:
@@ -123,7 +123,7 @@ def _merge_documents(
     return draft
 
 
-def _load_includes(includes: Sequence["_Include"]) -> _Draft:
+def _load_includes(includes: Sequence[_Include]) -> _Draft:
     included = _Draft()
     for include in includes:
         draft = include.load()

@@ -155,7 +155,7 @@ class Reader:
         checked = SERVICE(reader._interpolated(value, base), base)  # noqa: SLF001 - its own class
         return reader._read_service(checked, base, extenders)  # noqa: SLF001 - its own class
 
-    def _open_extended(self, path: str, name: str, at: Place) -> tuple["Reader", Document]:
+    def _open_extended(self, path: str, name: str, at: Place) -> tuple[Reader, Document]:
         """Open another file, and return its reader and the last of its documents that has the service."""
         key = (self.folder.inner, path)
         if key not in self.extended:

@@ -91,6 +91,6 @@ class _Search:
                     return
                 answer = await link.call(methods.SUMMON, pack(_QUESTION), timeout_s=CONNECT_S)
             managers = unpack(answer, AnnouncementReply).managers if answer else ()
-        except (SwarmError, ConnectionError):
+        except SwarmError, ConnectionError:
             return  # The node is lost, as most are when a swarm is restored.
         self.named.update(manager.address for manager in managers)

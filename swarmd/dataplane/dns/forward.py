@@ -35,7 +35,7 @@ async def forward(
             async with asyncio.timeout(FORWARD_S / len(servers)):
                 ask = _ask_by_tcp if is_tcp else _ask_by_udp
                 answer = await ask(packet, server, port)
-        except (OSError, TimeoutError, asyncio.IncompleteReadError):
+        except OSError, TimeoutError, asyncio.IncompleteReadError:
             continue
         if not _is_failure(answer):
             return answer

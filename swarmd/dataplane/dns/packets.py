@@ -102,11 +102,11 @@ def read(packet: bytes) -> Query | None:
         return malformed
     try:
         return _read_body(query, packet, sum(record_counts))
-    except (ValueError, IndexError, struct.error):
+    except ValueError, IndexError, struct.error:
         return malformed
 
 
-def write(query: Query, rcode: int, answer: "Answer", *, ttl_s: int, longest: int) -> bytes:
+def write(query: Query, rcode: int, answer: Answer, *, ttl_s: int, longest: int) -> bytes:
     """Encode a response with the records of the queried type, in at most `longest` bytes.
 
     Records that do not fit are left out and the response is marked truncated, so that the client
@@ -133,7 +133,7 @@ def write(query: Query, rcode: int, answer: "Answer", *, ttl_s: int, longest: in
     return header + query.question + b"".join(included) + edns
 
 
-def _encode_record_data(answer: "Answer") -> Iterator[tuple[int, bytes]]:
+def _encode_record_data(answer: Answer) -> Iterator[tuple[int, bytes]]:
     """Yield the type and the encoded data of each record."""
     for ip in map(ipaddress.ip_address, answer.addresses):
         yield (A if ip.version == 4 else AAAA), ip.packed

@@ -114,7 +114,7 @@ def take_packets(buffer: bytearray) -> Iterator[bytes]:
 class _Stream(asyncio.Protocol):
     """Serves queries over TCP, where each has a length prefix (RFC 1035, §4.2.2)."""
 
-    def __init__(self, answer: Answer, connections: "set[_Stream]") -> None:
+    def __init__(self, answer: Answer, connections: set[_Stream]) -> None:
         self._answer = answer
         self._connections = connections
         self._transport: asyncio.Transport | None = None

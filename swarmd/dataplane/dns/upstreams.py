@@ -60,7 +60,7 @@ def upstreams(resolv_conf: str, engine_config: str = "", *behind: str) -> Upstre
     """
     try:
         engine = msgspec.json.decode(engine_config or "{}", type=_EngineConfig)
-    except (msgspec.DecodeError, UnicodeError):
+    except msgspec.DecodeError, UnicodeError:
         engine = _EngineConfig()  # the engine itself would not start with it
     engine_servers = [server for server in engine.dns if _is_address(server)]
     host_servers = _parse_servers(resolv_conf)

@@ -437,7 +437,7 @@ class VolumePlanner:
 
     def plan_again(
         self, declared: Paths, messages: Messages, filled: Collection[str] = ()
-    ) -> "VolumePlanner":
+    ) -> VolumePlanner:
         """Return a new plan that also knows these images, and show what it adds to this one."""
         new_planner = VolumePlanner(
             self.facts,

@@ -23,9 +23,7 @@ def has_digest_names(start: bytes) -> bool:
     return start.startswith(b"blobs/")
 
 
-def stream_archive(
-    config: bytes, saved: Iterator[bytes], known: int
-) -> Generator[bytes, None, None]:
+def stream_archive(config: bytes, saved: Iterator[bytes], known: int) -> Generator[bytes]:
     """Yield a zstd archive of the config and all but the lowest `known` layers.
 
     While skipped layers are read, empty files are sent to keep the upload alive.  Raises

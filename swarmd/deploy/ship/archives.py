@@ -5,10 +5,10 @@ import io
 import json
 import os
 import shutil
-import sys
 import tarfile
 import tempfile
 from collections.abc import Iterable, Iterator
+from compression import zstd
 from pathlib import Path
 from typing import IO, cast
 
@@ -17,11 +17,6 @@ from swarmd.engine.archive import layers_of
 from swarmd.engine.built import GZIP_MAGIC, ZSTD_MAGIC
 from swarmd.errors import PreconditionError
 from swarmd.lib.large_files import choose_large_temp_dir
-
-if sys.version_info >= (3, 14):
-    from compression import zstd
-else:
-    from backports import zstd
 
 #: The keys of an image's config that affect its containers.  The other keys describe the build.
 _SETTINGS = """

@@ -229,7 +229,7 @@ class Docker:
         with file.open("wb") as target:
             target.writelines(self.read_saved(image_id))
 
-    def read_saved(self, image_id: str) -> Generator[bytes, None, None]:
+    def read_saved(self, image_id: str) -> Generator[bytes]:
         """Yield the image's archive in chunks.  Raises PreconditionError."""
         # The classic store is silent until it has written the whole archive.
         try:
@@ -303,12 +303,12 @@ def _find_host() -> str:
     return "" if result.returncode else result.stdout.strip()
 
 
-def _start_buildx_probe() -> "subprocess.Popen[bytes]":
+def _start_buildx_probe() -> subprocess.Popen[bytes]:
     null = subprocess.DEVNULL
     return subprocess.Popen(["docker", "buildx", "version"], stdin=null, stdout=null, stderr=null)
 
 
-def _run(*arguments: str) -> "subprocess.CompletedProcess[str]":
+def _run(*arguments: str) -> subprocess.CompletedProcess[str]:
     return subprocess.run(
         ["docker", *arguments],
         stdin=subprocess.DEVNULL,

@@ -84,7 +84,7 @@ def _refuses_plain_loopback(host: str) -> bool:
     """From Engine 29.10 on, a user's insecure registries replace the default one."""
     try:
         registries = Client(host, _PROBE_TIMEOUT_S).get("/info").get("RegistryConfig") or {}
-    except (SwarmError, OSError):
+    except SwarmError, OSError:
         return False
     ranges = map(ipaddress.ip_network, registries.get("InsecureRegistryCIDRs") or ())
     return not any(ipaddress.ip_address("127.0.0.1") in insecure for insecure in ranges)
@@ -117,7 +117,7 @@ def _remove_tag(engine: Client, name: str, warn: Callable[[str], None]) -> None:
 def _is_port_free(port: int) -> bool:
     try:
         socket.create_server(("127.0.0.1", port)).close()
-    except (OSError, OverflowError):
+    except OSError, OverflowError:
         return False
     return True
 
@@ -138,12 +138,12 @@ def _push(engine: Client, receiver: Receiver) -> str:
             if receiver.is_complete or receiver.error:
                 return receiver.error
             output += chunk
-    except (UnavailableError, OSError):
+    except UnavailableError, OSError:
         if not receiver.is_complete:
             raise
     finally:
         response.close()
     try:
         return str(json.loads(output.splitlines()[-1])["errorDetail"]["message"])
-    except (LookupError, ValueError):
+    except LookupError, ValueError:
         return ""

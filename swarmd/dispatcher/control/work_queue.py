@@ -83,7 +83,7 @@ class WorkQueue:
         #: the work of the round that is under way
         self._taken: DirtySet | None = None
 
-    def fork(self) -> "WorkQueue":
+    def fork(self) -> WorkQueue:
         """Return a copy for a forecast, which then need not examine the services that are at rest.
 
         A forecast hears from all nodes, and measures no usage.  So all that waits for either, or

@@ -419,7 +419,7 @@ class PlaneLog:
         """Drop the cached networks, so that the next whole plane is built from the current state."""
         self._snapshots.clear()
 
-    def whole(self, view: View, network_id: NetworkID) -> "Whole":
+    def whole(self, view: View, network_id: NetworkID) -> Whole:
         """Return a snapshot of all parts of a network, or of the nodes for `NODES`.
 
         The snapshot is cached for as long as the log has all later changes.

@@ -162,7 +162,7 @@ class Needs(msgspec.Struct, frozen=True, kw_only=True):
     host_ports: frozenset[tuple[str, int]]
 
     @classmethod
-    def of(cls, spec: ServiceSpec) -> "Needs":
+    def of(cls, spec: ServiceSpec) -> Needs:
         """Return the needs of a spec; computed once for a group of tasks."""
         return cls(reserved=reservations(spec), host_ports=host_ports(spec))
 

@@ -43,16 +43,16 @@ class Amount(NamedTuple):
     tasks: int = 0
 
     @classmethod
-    def allowed_by(cls, quota: Quota) -> "Amount":
+    def allowed_by(cls, quota: Quota) -> Amount:
         """Return the bounds of a quota, with 0 where it has none."""
         return cls(quota.nano_cpus, quota.memory_bytes, quota.tasks)
 
     @classmethod
-    def default_of(cls, quota: Quota) -> "Amount":
+    def default_of(cls, quota: Quota) -> Amount:
         """Return the limits of a task whose service sets none, with 0 where there is no default."""
         return cls(quota.default_nano_cpus, quota.default_memory_bytes)
 
-    def times(self, count: int) -> "Amount":
+    def times(self, count: int) -> Amount:
         """Return the amount of `count` such tasks."""
         return Amount(*(count * part for part in self))
 

@@ -203,7 +203,7 @@ def _check_ports(facts: HostFacts) -> Iterator[Finding]:
             closed_ports = closed_by_firewalld(facts.firewalld, needed_ports)
         else:
             closed_ports = closed(facts.rules, needed_ports)
-    except (ValueError, IndexError):  # the listing comes from another node, and may be malformed
+    except ValueError, IndexError:  # the listing comes from another node, and may be malformed
         yield _warning(
             f"The firewall's rules cannot be read: check that they open {_name_ports(needed_ports)}."
         )

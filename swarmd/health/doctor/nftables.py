@@ -233,5 +233,5 @@ def read_drops(
     """Call `drops_of` for a listing.  Its format varies with nft's version, and may be unreadable."""
     try:
         return drops_of(Tables(listing, has_iptables=has_iptables), ports, tunnelled)
-    except (ValueError, TypeError, LookupError, AttributeError, RecursionError):
+    except ValueError, TypeError, LookupError, AttributeError, RecursionError:
         return Drops(is_unreadable=True)

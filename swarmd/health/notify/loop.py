@@ -35,9 +35,7 @@ from swarmd.store.view import View
 log = logging.getLogger(__name__)
 
 #: The type of `LogBroker.read`.
-ReadLogs = Callable[
-    [str, Callable[[View], Sequence[Task]], LogOptions], AsyncGenerator[LogBatch, None]
-]
+ReadLogs = Callable[[str, Callable[[View], Sequence[Task]], LogOptions], AsyncGenerator[LogBatch]]
 
 PERIOD_S: Seconds = 1.0
 #: In a large swarm the pause grows, so that searching takes at most this share of the leader's

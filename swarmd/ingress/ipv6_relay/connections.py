@@ -125,9 +125,9 @@ class Streams:
 class _Side(asyncio.Protocol):
     """One of a relayed connection's two sockets; it writes what it receives to the other."""
 
-    other: "_Side"
+    other: _Side
 
-    def __init__(self, sock: socket.socket, sides: "set[_Side]") -> None:
+    def __init__(self, sock: socket.socket, sides: set[_Side]) -> None:
         self.sock = sock
         self._sides = sides
         self.transport: asyncio.Transport | None = None

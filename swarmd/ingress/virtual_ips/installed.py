@@ -23,7 +23,7 @@ class Written(msgspec.Struct, frozen=True):
     #: whether the kernel's rules may differ, after a failed write or another program's change
     is_stale: bool = False
 
-    def leading(self, before: "Written | None", family: Family) -> str:
+    def leading(self, before: Written | None, family: Family) -> str:
         """Return the nft lines that update the rules for moving UDP flows (`ingress.udp_flows`).
 
         `before` is what the container has now.
@@ -36,22 +36,22 @@ class Written(msgspec.Struct, frozen=True):
             return leading_rules(None, ways, self.zone, family, are_ports=False)
         return moved_rules(old_table.ways, ways, self.zone, family, are_ports=False)
 
-    def is_where(self, other: "Written") -> bool:
+    def is_where(self, other: Written) -> bool:
         """Return whether `other` describes the same network namespace: same container, same pid."""
         return (self.container_id, self.pid) == (other.container_id, other.pid)
 
-    def strands_flows_of(self, before: "Written") -> bool:
+    def strands_flows_of(self, before: Written) -> bool:
         """Return whether UDP flows that began under `before` may now go to the wrong place."""
         return self.is_where(before) and (
             has_lost(before.table.ways, self.table.ways)
             or before.table.port_map != self.table.port_map
         )
 
-    def can_wait_for(self, wanted: "Written") -> bool:
+    def can_wait_for(self, wanted: Written) -> bool:
         """Return whether writing `wanted` may be delayed, because it only adds backends."""
         return not self.is_stale and self.is_where(wanted) and wanted.table.only_adds_to(self.table)
 
-    def kind_of_change(self, wanted: "Written") -> tuple[int, ...] | None:
+    def kind_of_change(self, wanted: Written) -> tuple[int, ...] | None:
         """Return a key that is equal for containers whose `shared_change` is equal.
 
         Returns None if rules other than the shared ones must change too.
@@ -71,7 +71,7 @@ class Written(msgspec.Struct, frozen=True):
             return None
         return id(old.shared), id(new.shared), id(old.ipv6.shared), id(new.ipv6.shared)
 
-    def shared_change(self, wanted: "Written") -> str:
+    def shared_change(self, wanted: Written) -> str:
         """Return the transaction for the rules that other containers have too."""
         pairs = zip(self.table.families.values(), wanted.table.families.values(), strict=True)
         return "".join(changes(old.shared.rules, new.shared.rules) for old, new in pairs)

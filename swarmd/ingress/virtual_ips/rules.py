@@ -75,7 +75,7 @@ class ContainerTable(msgspec.Struct, frozen=True):
     #: whether DNS queries are redirected to swarmd, which needs `route_localnet` in the container
     is_led: bool = False
     #: the container's IPv6 rules; None if it needs none
-    ipv6: "ContainerTable | None" = None
+    ipv6: ContainerTable | None = None
     #: whether the container is in a network with IPv6, and so may have IPv6 rules left from before
     is_dual_stack: bool = False
 
@@ -95,11 +95,11 @@ class ContainerTable(msgspec.Struct, frozen=True):
         return self.shared.port_map
 
     @property
-    def families(self) -> Mapping[Family, "ContainerTable"]:
+    def families(self) -> Mapping[Family, ContainerTable]:
         """The rules of each family that the container has."""
         return {IPV4: self, IPV6: self.ipv6} if self.ipv6 else {IPV4: self}
 
-    def only_adds_to(self, before: "ContainerTable") -> bool:
+    def only_adds_to(self, before: ContainerTable) -> bool:
         """Return whether the only changes from `before` are additional backends."""
         if self.families.keys() != before.families.keys():
             return False
@@ -145,7 +145,7 @@ class ContainerRules:
     What has not changed is reused from `before`.
     """
 
-    def __init__(self, plane: DataPlane, before: "ContainerRules | None" = None) -> None:
+    def __init__(self, plane: DataPlane, before: ContainerRules | None = None) -> None:
         self.plane = plane
         #: the VIPs of each network, as far as they were needed for this plane
         self.vips: dict[tuple[NetworkID, Family], Vips] = {}

@@ -54,7 +54,7 @@ class Shared(msgspec.Struct, frozen=True):
     #: the traffic to count for autoscaled services
     counts: Members[Count] = Members()
 
-    def changed(self, gone: Mapping[str, Way], come: Mapping[str, Way], family: Family) -> "Shared":
+    def changed(self, gone: Mapping[str, Way], come: Mapping[str, Way], family: Family) -> Shared:
         """Return the rules with the VIPs in `gone` removed, and those in `come` added."""
         vips = self.vips.edited(gone, come)
         jumps = self.jumps.edited(_verdict_elements(gone), _verdict_elements(come))
@@ -95,9 +95,7 @@ class Sharing(msgspec.Struct, frozen=True):
     shared: Shared
     networks: Mapping[NetworkID, Mapping[str, Way]] = {}
 
-    def following(
-        self, networks: Mapping[NetworkID, Mapping[str, Way]], family: Family
-    ) -> "Sharing":
+    def following(self, networks: Mapping[NetworkID, Mapping[str, Way]], family: Family) -> Sharing:
         """Return the rules updated to these VIPs of the same networks, which must not overlap."""
         removed: dict[str, Way] = {}
         added: dict[str, Way] = {}

@@ -27,7 +27,7 @@ class CallError(ValueError):
         super().__init__(problem + data + rest)
         self.without_data = problem + ("…" if data else "") + rest
 
-    def of(self, function: str) -> "CallError":
+    def of(self, function: str) -> CallError:
         """Return this error, prefixed with the name of the function that raised it."""
         prefixed = CallError(f"error calling {function}: {self}")
         prefixed.without_data = f"error calling {function}: {self.without_data}"

@@ -56,7 +56,7 @@ class Fields:
     """
 
     at: int
-    of: "str | Operand | None"
+    of: str | Operand | None
     names: tuple[str, ...]
 
     def __str__(self) -> str:
@@ -69,7 +69,7 @@ class Command:
     """An operand, or a function or method with its arguments."""
 
     at: int
-    operands: "tuple[Operand, ...]"
+    operands: tuple[Operand, ...]
 
     def __str__(self) -> str:
         return " ".join(map(shown, self.operands))
@@ -110,8 +110,8 @@ class Branches:
     """`if` or `with`: the first pipeline that is true decides what is written."""
 
     is_with: bool
-    arms: "tuple[tuple[Pipeline, Body], ...]"
-    otherwise: "Body"
+    arms: tuple[tuple[Pipeline, Body], ...]
+    otherwise: Body
 
 
 @dataclass(frozen=True, slots=True)
@@ -119,8 +119,8 @@ class Range:
     """`range`: the body for each item, or `otherwise`."""
 
     pipeline: Pipeline
-    body: "Body"
-    otherwise: "Body"
+    body: Body
+    otherwise: Body
 
 
 @dataclass(frozen=True, slots=True)

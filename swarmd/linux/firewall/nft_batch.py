@@ -94,7 +94,7 @@ def encode_batch(text: str) -> bytes | None:
             for number, line in enumerate(text.splitlines(), 1)
             for encoded in _encode_line(number, line)
         ]
-    except (ValueError, KeyError, OSError, struct.error):  # inet_pton raises OSError
+    except ValueError, KeyError, OSError, struct.error:  # inet_pton raises OSError
         return None
     head = _NFTABLES.to_bytes(4)
     return b"".join((message(_BATCH_BEGIN, 0, head), *body, message(_BATCH_END, 0, head)))

@@ -77,7 +77,7 @@ class Table(msgspec.Struct, frozen=True):
         """All its chains, sets and counters."""
         return [*self.chains.values(), *self.sets.values(), *self.counters.values()]
 
-    def having(self, parts: Iterable[Part], *, instead_of: Iterable[Part] = ()) -> "Table":
+    def having(self, parts: Iterable[Part], *, instead_of: Iterable[Part] = ()) -> Table:
         """Return this table with `parts` added, and with the parts in `instead_of` removed.
 
         The cost does not grow with the table.

@@ -75,7 +75,7 @@ class TableWriter:
         try:
             if text:
                 await self._kernel.nft(text, pid=self._pid)
-        except (ProcessLookupError, TimeoutError):
+        except ProcessLookupError, TimeoutError:
             raise
         except OSError as error:
             return str(error)

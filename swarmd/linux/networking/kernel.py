@@ -289,13 +289,13 @@ class LinuxKernel:
         except FileNotFoundError:
             return False
 
-    async def links_gone(self) -> AsyncGenerator[str, None]:
+    async def links_gone(self) -> AsyncGenerator[str]:
         """Implement `Kernel.links_gone` by rtnetlink, without a child process."""
         async with aclosing(links_gone()) as names:
             async for name in names:
                 yield name
 
-    async def rules_touched(self) -> AsyncGenerator[ChainName, None]:
+    async def rules_touched(self) -> AsyncGenerator[ChainName]:
         """Implement `Kernel.rules_touched` by nfnetlink, without a child process."""
         async with aclosing(rules_touched()) as chains:
             async for chain in chains:
@@ -392,7 +392,7 @@ class _Command:
         output, error_output = self._process.communicate(self._text)
         return self._process.returncode, output, error_output
 
-    def _start(self) -> "subprocess.Popen[str]":
+    def _start(self) -> subprocess.Popen[str]:
         pipe = subprocess.PIPE
         try:
             return subprocess.Popen(

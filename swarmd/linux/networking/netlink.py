@@ -321,7 +321,7 @@ def dump(
             yield body
 
 
-async def links_gone() -> AsyncGenerator[str, None]:
+async def links_gone() -> AsyncGenerator[str]:
     """Yield the names of deleted links, or "" for a deleted routing rule or lost messages.
 
     Raises OSError.
@@ -332,7 +332,7 @@ async def links_gone() -> AsyncGenerator[str, None]:
             yield name
 
 
-async def rules_touched() -> AsyncGenerator[ChainName, None]:
+async def rules_touched() -> AsyncGenerator[ChainName]:
     """Yield (table, chain) for each change of nftables rules and each deleted table.
 
     ("", "") means that anything may have changed.  Raises OSError.
@@ -346,7 +346,7 @@ async def rules_touched() -> AsyncGenerator[ChainName, None]:
 
 async def _receive_datagrams(
     family: int, groups: int, only: Sequence[int] = ()
-) -> AsyncGenerator[bytes, None]:
+) -> AsyncGenerator[bytes]:
     """Yield the kernel's notifications, and b"" whenever it has dropped some."""
     loop = asyncio.get_running_loop()
     with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, family) as notifications:

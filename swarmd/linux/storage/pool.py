@@ -444,7 +444,7 @@ class BtrfsPool:
             # Any commit would make the final name durable, but not the files' data.
             await _btrfs("filesystem", "sync", partial)
             await asyncio.to_thread(partial.rename, snapshot)
-        except (ProgramError, OSError):
+        except ProgramError, OSError:
             await self.delete(str(partial))
             raise
         await asyncio.to_thread(_sync_directory, partial.parent)

@@ -199,7 +199,7 @@ class ContainerOptions:
 NO_OPTIONS = ContainerOptions()
 
 
-def options_of(spec: "ServiceSpec") -> ContainerOptions:
+def options_of(spec: ServiceSpec) -> ContainerOptions:
     """Return the options of a stored spec.
 
     An invalid label is skipped; `model.validation` says why one may be stored.
@@ -222,7 +222,7 @@ def _parse_options(labels: tuple[tuple[str, str], ...]) -> ContainerOptions:
     return options
 
 
-def pre_stop_limit(spec: "ServiceSpec") -> int:
+def pre_stop_limit(spec: ServiceSpec) -> int:
     """Return the nanoseconds that all hooks before one stop may take, or 0 if there are none."""
     container = spec.task_template.container_spec
     if container is None or not options_of(spec).pre_stop:
@@ -241,7 +241,7 @@ def with_label(options: ContainerOptions, label: str, text: str) -> ContainerOpt
     return replace(options, **{_FIELDS[label]: parse(text)})
 
 
-def check_options(spec: "ServiceSpec") -> None:
+def check_options(spec: ServiceSpec) -> None:
     """Raise InvalidArgumentError if an option is invalid, misplaced or contradicts the spec."""
     container = spec.task_template.container_spec
     if container is None:
@@ -374,7 +374,7 @@ def _parse_hooks(text: str) -> tuple[Hook, ...]:
     """Parse a JSON list of hooks.  Errors omit the text, because it may hold a password."""
     try:
         entries = json.loads(text)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         entries = None
     if not (isinstance(entries, list) and all(map(_is_hook, entries))):
         raise InvalidArgumentError(

@@ -44,17 +44,17 @@ def normalize_path(source: str) -> str:
     return posixpath.normpath(source).replace("//", "/").removeprefix("/var")
 
 
-def is_docker_socket(mount: "Mount") -> bool:
+def is_docker_socket(mount: Mount) -> bool:
     """Whether the mount binds Docker's socket at its usual path."""
     return mount.type == "bind" and normalize_path(mount.source) == DOCKER_PATH
 
 
-def mounts_docker_socket(spec: "ServiceSpec") -> bool:
+def mounts_docker_socket(spec: ServiceSpec) -> bool:
     """Whether any of the spec's mounts binds Docker's socket."""
     return any(map(is_docker_socket, spec.mounts))
 
 
-def read_label(spec: "ServiceSpec") -> str:
+def read_label(spec: ServiceSpec) -> str:
     """Return SWARM or ENGINE if the spec's label chooses one, and otherwise ""."""
     container = spec.task_template.container_spec
     text = container.labels.get(LABEL, "") if container else ""

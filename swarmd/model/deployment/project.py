@@ -66,12 +66,12 @@ class Source(StrEnum):
     APP = "app"
 
 
-def is_compose(spec: "ServiceSpec") -> bool:
+def is_compose(spec: ServiceSpec) -> bool:
     """Whether the service's tasks behave like containers of Compose."""
     return spec.labels.get(COMPOSE) == "yes"
 
 
-def keeps_files(spec: "ServiceSpec") -> bool:
+def keeps_files(spec: ServiceSpec) -> bool:
     """Whether a restarted task gets the files that its predecessor wrote outside its volumes."""
     container = spec.task_template.container_spec
     is_writable = container is not None and not container.read_only
@@ -83,19 +83,19 @@ def read_adopted_paths(labels: Mapping[str, str]) -> set[str]:
     return set(filter(None, labels.get(ADOPTED_LABEL, "").split(":")))
 
 
-def short_name(spec: "ServiceSpec") -> str:
+def short_name(spec: ServiceSpec) -> str:
     """Return the service's name without the prefix of its stack."""
     return spec.name.removeprefix(f"{spec.labels.get(NAMESPACE_LABEL)}_")
 
 
-def container_name(spec: "ServiceSpec", slot: int) -> str:
+def container_name(spec: ServiceSpec, slot: int) -> str:
     """Return Compose's name for a replica, such as `shop-web-1`, or "" if it has none."""
     stack = spec.labels.get(NAMESPACE_LABEL)
     is_named = is_compose(spec) and stack and spec.mode.replicated is not None
     return f"{stack}-{short_name(spec)}-{slot}" if is_named else ""
 
 
-def main_address(task: "Task", spec: "ServiceSpec") -> str:
+def main_address(task: Task, spec: ServiceSpec) -> str:
     """Return the task's address in the service's first cluster network.
 
     If it has none there, return any of its addresses, or "".

@@ -149,7 +149,7 @@ class PlaneNetwork(Record, frozen=True, kw_only=True, weakref=True):
         """
         return not (self.is_attachable or self.is_internal or self.segments)
 
-    def virtual_ips(self, part: "ServiceNetwork") -> tuple[str, ...]:
+    def virtual_ips(self, part: ServiceNetwork) -> tuple[str, ...]:
         """Return a service's virtual addresses in this network, at most one per family.
 
         Each node derives the IPv6 address, which the leader does not send.

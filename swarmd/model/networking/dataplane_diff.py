@@ -46,7 +46,7 @@ class Revised(Ordered[T]):
         self.follows = object()
         self.difference: Difference[T] = (), ()
 
-    def then(self, records: Iterable[T], difference: Difference[T]) -> "Revised[T]":
+    def then(self, records: Iterable[T], difference: Difference[T]) -> Revised[T]:
         """Return a successor that has these records, and remembers the difference."""
         successor = Revised(records)
         successor.follows = self.mark
@@ -285,7 +285,7 @@ class Derived(msgspec.Struct, Generic[K, V], frozen=True):
         plane: DataPlane,
         sources: Callable[[DataPlane], Iterable[tuple[K, T]]],
         derive: Callable[[K, T, V | None], V],
-    ) -> "Derived[K, V]":
+    ) -> Derived[K, V]:
         """Return the values for a later plane, deriving only those whose services changed.
 
         `derive` gets the key of each changed source, the source, and its last value.

@@ -52,7 +52,7 @@ class Key(NamedTuple):
     number: int
 
     @classmethod
-    def of(cls, protocol: str | None, published: int | None, target: int) -> "Key":
+    def of(cls, protocol: str | None, published: int | None, target: int) -> Key:
         """Return the key of a port in a spec."""
         protocol = (protocol or "tcp").lower()
         if published:
@@ -269,14 +269,14 @@ def key_of(port: _Json) -> Key:
 # ---- for the daemon
 
 
-def port_addresses(spec: "ServiceSpec", *, is_ingress: bool) -> dict[Key, Addresses]:
+def port_addresses(spec: ServiceSpec, *, is_ingress: bool) -> dict[Key, Addresses]:
     """Return the addresses of each port that the spec publishes in one mode."""
     ports = (port for port in spec.ports if port.is_ingress == is_ingress)
     keys = [Key.of(port.protocol, port.published_port, port.target_port) for port in ports]
     return _look_up_addresses(spec.labels, keys)
 
 
-def addresses_of(ports: Mapping[Key, Addresses], port: "PortConfig | HostPort") -> Addresses | None:
+def addresses_of(ports: Mapping[Key, Addresses], port: PortConfig | HostPort) -> Addresses | None:
     """Return a port's addresses, or None if the spec lacks the port.
 
     The swarm may have chosen the port's number since the label was written.
@@ -286,7 +286,7 @@ def addresses_of(ports: Mapping[Key, Addresses], port: "PortConfig | HostPort") 
 
 
 @Memo
-def host_bindings(spec: "ServiceSpec") -> Mapping[Key, Addresses]:
+def host_bindings(spec: ServiceSpec) -> Mapping[Key, Addresses]:
     """Return the ports of mode host that have addresses.
 
     The engine binds them for the life of a container.
@@ -300,7 +300,7 @@ def host_bindings(spec: "ServiceSpec") -> Mapping[Key, Addresses]:
     }
 
 
-def check_addresses(spec: "ServiceSpec", stored: "ServiceSpec | None") -> None:
+def check_addresses(spec: ServiceSpec, stored: ServiceSpec | None) -> None:
     """Raise InvalidArgumentError if a new label is invalid, or names a port that the spec lacks.
 
     An unchanged label is not checked, because Docker's command keeps it when it removes a port.
@@ -318,7 +318,7 @@ def check_addresses(spec: "ServiceSpec", stored: "ServiceSpec | None") -> None:
         )
 
 
-def find_omitted_addresses(old: "ServiceSpec", new: "ServiceSpec") -> dict[Key, Addresses]:
+def find_omitted_addresses(old: ServiceSpec, new: ServiceSpec) -> dict[Key, Addresses]:
     """Return the addresses that `old` has for those ports of `new` that have none.
 
     A port with a new number gets the addresses of its target, if all ports to that were limited.
@@ -337,7 +337,7 @@ def find_omitted_addresses(old: "ServiceSpec", new: "ServiceSpec") -> dict[Key, 
     return omitted
 
 
-def with_addresses(spec: "ServiceSpec", limits: Mapping[Key, Addresses], former_label: str) -> str:
+def with_addresses(spec: ServiceSpec, limits: Mapping[Key, Addresses], former_label: str) -> str:
     """Return the spec's label with these addresses.  It is `former_label` if that means the same."""
     ports = map_addresses(spec) | dict(limits)
     limited = {key: addresses for key, addresses in ports.items() if addresses}
@@ -347,7 +347,7 @@ def with_addresses(spec: "ServiceSpec", limits: Mapping[Key, Addresses], former_
     return ",".join(_format_entries((address, key) for key in limited for address in limited[key]))
 
 
-def opened(old: "ServiceSpec", new: "ServiceSpec") -> list[str]:
+def opened(old: ServiceSpec, new: ServiceSpec) -> list[str]:
     """Return a warning if an update opens a port that was limited to some addresses."""
     omitted = find_omitted_addresses(old, new)
     if not omitted:
@@ -357,7 +357,7 @@ def opened(old: "ServiceSpec", new: "ServiceSpec") -> list[str]:
     return [f"{key} was published only on {addresses}, and is now open on all addresses"]
 
 
-def _group_by_target(spec: "ServiceSpec") -> dict[tuple[str, int], dict[Key, Addresses]]:
+def _group_by_target(spec: ServiceSpec) -> dict[tuple[str, int], dict[Key, Addresses]]:
     addresses_by_port = map_addresses(spec)
     ports_by_target: dict[tuple[str, int], dict[Key, Addresses]] = {}
     for port in spec.ports:
@@ -367,6 +367,6 @@ def _group_by_target(spec: "ServiceSpec") -> dict[tuple[str, int], dict[Key, Add
     return ports_by_target
 
 
-def map_addresses(spec: "ServiceSpec") -> dict[Key, Addresses]:
+def map_addresses(spec: ServiceSpec) -> dict[Key, Addresses]:
     """Return the addresses of each port that the spec publishes."""
     return port_addresses(spec, is_ingress=True) | port_addresses(spec, is_ingress=False)

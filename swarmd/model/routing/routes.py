@@ -421,18 +421,18 @@ def option(labels: Mapping[str, str], label: str) -> Any:
     return setting.parse(text) if text else None
 
 
-def reads_traefik(cluster: "Cluster | None") -> bool:
+def reads_traefik(cluster: Cluster | None) -> bool:
     """Whether the swarm makes routes of Traefik's labels."""
     return cluster is not None and cluster.spec.labels.get(TRAEFIK_LABELS) == "yes"
 
 
-def has_traefik_routers(spec: "ServiceSpec") -> bool:
+def has_traefik_routers(spec: ServiceSpec) -> bool:
     """Whether Traefik's labels give the service its routes, in a swarm that reads them."""
     ignores_traefik = spec.labels.get(ROUTE) or spec.mode.kind.is_job
     return not ignores_traefik and bool(traefik_labels(spec).routers)
 
 
-def with_traefik(spec: "ServiceSpec", cluster: "Cluster | None") -> "ServiceSpec":
+def with_traefik(spec: ServiceSpec, cluster: Cluster | None) -> ServiceSpec:
     """Return the spec with `reads_traefik` set for this swarm.  An unchanged spec is not copied."""
     should_read = reads_traefik(cluster) and has_traefik_routers(spec)
     if spec.reads_traefik == should_read:
@@ -442,7 +442,7 @@ def with_traefik(spec: "ServiceSpec", cluster: "Cluster | None") -> "ServiceSpec
     return replace(spec, reads_traefik=should_read)
 
 
-def claimed_routes(spec: "ServiceSpec") -> tuple[Route, ...]:
+def claimed_routes(spec: ServiceSpec) -> tuple[Route, ...]:
     """Return the routes that a service has, or will get once the swarm reads Traefik's labels."""
     if not has_traefik_routers(spec):
         return routes_of(spec)
@@ -458,7 +458,7 @@ def claimed_routes(spec: "ServiceSpec") -> tuple[Route, ...]:
 
 
 @Memo
-def routes_of(spec: "ServiceSpec") -> tuple[Route, ...]:
+def routes_of(spec: ServiceSpec) -> tuple[Route, ...]:
     """Return a service's routes, including previews and redirects.
 
     There are none if the label is absent or invalid.
@@ -508,6 +508,6 @@ def _preview_routes(declared: tuple[Route, ...], host: str) -> tuple[Route, ...]
 
 
 @Memo
-def is_in_mesh(spec: "ServiceSpec") -> bool:
+def is_in_mesh(spec: ServiceSpec) -> bool:
     """Whether the tasks are in the ingress network.  Memoised, because it is asked per task."""
     return bool(routes_of(spec)) or any(port.is_ingress for port in spec.ports)

@@ -34,7 +34,7 @@ def parse_dependencies(labels: Mapping[str, str]) -> dict[str, Condition]:
     return _parse(labels, DEPENDS_ON_OPTIONAL) | _parse(labels, DEPENDS_ON)
 
 
-def is_optional(spec: "ServiceSpec", name: str) -> bool:
+def is_optional(spec: ServiceSpec, name: str) -> bool:
     """Whether tasks start without this dependency if it is absent or fails."""
     if DEPENDS_ON_OPTIONAL not in spec.labels or name not in dependencies(spec):
         return False
@@ -56,7 +56,7 @@ def _parse(labels: Mapping[str, str], label: str) -> dict[str, Condition]:
     return conditions
 
 
-def dependencies(spec: "ServiceSpec") -> dict[str, Condition]:
+def dependencies(spec: ServiceSpec) -> dict[str, Condition]:
     """Return the dependencies of a stored spec, or none if its label is invalid."""
     try:
         return parse_dependencies(spec.labels)
@@ -64,6 +64,6 @@ def dependencies(spec: "ServiceSpec") -> dict[str, Condition]:
         return {}  # a stored label may be invalid; see `model.validation`
 
 
-def awaited_names(spec: "ServiceSpec") -> list[str]:
+def awaited_names(spec: ServiceSpec) -> list[str]:
     """Return the services that the spec depends on or shares something with, in lower case."""
     return [name.lower() for name in (*dependencies(spec), *options_of(spec).shared)]

@@ -64,7 +64,7 @@ class Failover(SlotRecord, frozen=True, kw_only=True):
         """Whether the home is told to cut the slot's tasks off at once."""
         return self.lease is not None and self.lease.is_revoked
 
-    def without_home(self) -> "Failover":
+    def without_home(self) -> Failover:
         """Return the record for a slot that has left its home, or no longer fails over."""
         return replace(
             self, node_id=NO_NODE, lease=None, served_until=0, cold_start_at=0, pool_failed_at=0

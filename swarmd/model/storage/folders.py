@@ -95,7 +95,7 @@ def make_store_target(volume: str, version: str) -> str:
     return f"/.swarmd/{volume}/{version}"
 
 
-def list_hidden_stores(mounts: Collection["Mount"]) -> list[str]:
+def list_hidden_stores(mounts: Collection[Mount]) -> list[str]:
     """Return the stores whose files a task must not see, since it mounts only parts of their folders."""
     volumes = [mount for mount in mounts if mount.type == "volume"]
     mounted_whole = {mount.source for mount in volumes if not get_subpath(mount)}
@@ -109,7 +109,7 @@ def list_hidden_stores(mounts: Collection["Mount"]) -> list[str]:
     ]
 
 
-def get_subpath(mount: "Mount") -> str:
+def get_subpath(mount: Mount) -> str:
     """Return the mount's normalised subpath, or "" if it mounts the whole volume."""
     subpath = posixpath.normpath(mount.volume_options.subpath if mount.volume_options else "")
     return "" if subpath == "." else subpath

@@ -80,7 +80,7 @@ class Mirror(SlotRecord, frozen=True, kw_only=True):
         """Whether the target is still on its first attempt to fetch an image."""
         return self.image_problem.endswith(NOT_ARRIVED)
 
-    def without_snapshot(self) -> "Mirror":
+    def without_snapshot(self) -> Mirror:
         """Return the record without the name of its copy, which each round changes."""
         return replace(self, copy=self.copy and replace(self.copy, snapshot=""))
 

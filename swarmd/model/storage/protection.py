@@ -120,8 +120,8 @@ def add_protection(specs: Mapping[str, Spec], protection: Protection) -> dict[st
 
 
 def protect_specs(
-    specs: Mapping[str, "ServiceSpec"], protection: Protection
-) -> dict[str, "ServiceSpec"]:
+    specs: Mapping[str, ServiceSpec], protection: Protection
+) -> dict[str, ServiceSpec]:
     """Return a stack's specs with this protection, and joined to its homes where they can be."""
     homes: dict[str, list[str]] = {}
     for name, spec in specs.items():

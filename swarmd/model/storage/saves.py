@@ -115,7 +115,7 @@ class StackData(Record, frozen=True, kw_only=True):
         """All saves that a rollback can name, sorted by revision."""
         return sorted((*self.saves, *self.undone), key=lambda save: save.revision)
 
-    def map_homes(self, change: Callable[[SavedHome], SavedHome]) -> "StackData":
+    def map_homes(self, change: Callable[[SavedHome], SavedHome]) -> StackData:
         """Return a copy in which `change` is applied to every saved home."""
 
         def changed(save: Save) -> Save:

@@ -48,7 +48,7 @@ class Stamp(Record, frozen=True, kw_only=True):
     #: the key that names the volume's slot (`settings.home_label`), for the same purpose
     home: str = ""
 
-    def is_of(self, other: "Stamp") -> bool:
+    def is_of(self, other: Stamp) -> bool:
         """Whether both stamps name the same copy."""
         return (self.id, self.generation) == (other.id, other.generation)
 
@@ -92,7 +92,7 @@ class ExpectedCopy(Record, frozen=True, kw_only=True):
     #: the revision of the volume's record; set only in a session
     revision: int = 0
 
-    def is_confirmed_by(self, sighting: "Sighting | None") -> bool:
+    def is_confirmed_by(self, sighting: Sighting | None) -> bool:
         """Whether the node's finding matches the record.  None means that it has no such volume."""
         if sighting is None:
             return self.condition in (Condition.NEW, Condition.CHOSEN, Condition.MISSING)
@@ -144,7 +144,7 @@ def parse_stamp(name: str, data: bytes | None) -> Sighting:
         return Sighting()
     try:
         stamp = _decoder.decode(data)
-    except (msgspec.DecodeError, UnicodeDecodeError):
+    except msgspec.DecodeError, UnicodeDecodeError:
         return Sighting(is_damaged=True)
     if not 0 < stamp.generation < 1 << 63:
         return Sighting(is_damaged=True)

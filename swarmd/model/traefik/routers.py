@@ -123,7 +123,7 @@ def unknown_label(prefix: str, options: Mapping[str, str], known: re.Pattern[str
 
 
 @Memo
-def traefik_labels(spec: "ServiceSpec") -> TraefikLabels:
+def traefik_labels(spec: ServiceSpec) -> TraefikLabels:
     """Return what a service's labels define, whether or not the swarm reads them."""
     labels: dict[str, str] = {}
     contradiction = ""
@@ -224,7 +224,7 @@ def _with_service(router: Router, name: str, services: Section) -> Router:
     )
 
 
-def leading_routers(spec: "ServiceSpec") -> dict[tuple[str, str], list[Router]]:
+def leading_routers(spec: ServiceSpec) -> dict[tuple[str, str], list[Router]]:
     """Return the routers of each host and path, with the one that takes precedence first.
 
     Routers for HTTPS come before the others.  Within each group, the highest priority comes first.

@@ -35,7 +35,7 @@ def targets_of(rule: str) -> tuple[Target, ...]:
     try:
         targets = _parse_or(tokens, 0)
         _expect(tokens, "")
-    except (ValueError, IndexError):
+    except ValueError, IndexError:
         targets = []
     if not targets or is_cut:
         hosts = _guess_hosts(rule) or [""]

@@ -261,7 +261,7 @@ class HAProxy:
                 has_slots = await generation.follow(servers, targets)
                 if generation is newest and not has_slots:
                     has_room = False
-            except (OSError, ProgramError):
+            except OSError, ProgramError:
                 if await generation.about() is not None:
                     raise
         return has_room

@@ -98,7 +98,7 @@ class Histories:
             learned = msgspec.structs.replace(
                 refused, answered=self._now(), before=ABSENT, not_before=None
             )
-        except (SequenceError, NameInUseError):
+        except SequenceError, NameInUseError:
             learned = msgspec.structs.replace(
                 refused, answered=self._now(), before=None, not_before=before
             )

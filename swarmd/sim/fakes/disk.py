@@ -97,7 +97,7 @@ class SimDisk:
         if self._is_alive():
             self._state.files.pop(name, None)
 
-    def open(self, name: str) -> "SimFile":
+    def open(self, name: str) -> SimFile:
         """As `Disk.open`."""
         content = self._state.files.get(name) or _Content()
         if self._is_alive():

@@ -251,7 +251,7 @@ class SimEngine:
         await self._reach()
         return container.writes or Writes()
 
-    async def export_directory(self, container_id: str, path: str) -> AsyncGenerator[bytes, None]:
+    async def export_directory(self, container_id: str, path: str) -> AsyncGenerator[bytes]:
         """As `Engine.export_directory`: one chunk for each write."""
         for write in (await self._call()).directories[f"{container_id}:{path}"]:
             yield write.encode()
@@ -364,7 +364,7 @@ class SimEngine:
         state.images.discard(image_id)
         return True
 
-    async def save_image(self, image_id: str) -> AsyncGenerator[bytes, None]:
+    async def save_image(self, image_id: str) -> AsyncGenerator[bytes]:
         """As `Engine.save_image`."""
         built = (await self._call()).built.values()
         blobs = next((image for image in built if digest_of(image[0]) == image_id), None)

@@ -542,12 +542,12 @@ class EngineState:
             if bridge and bridge not in self.kernel.links:
                 self.kernel.add_bridge(bridge, network.labels)
 
-    def listen(self) -> "asyncio.Queue[EngineEvent | None]":
+    def listen(self) -> asyncio.Queue[EngineEvent | None]:
         """Subscribe to events; None in the queue ends the stream."""
         queue: asyncio.Queue[EngineEvent | None] = asyncio.Queue()
         self._queues.append(queue)
         return queue
 
-    def unlisten(self, queue: "asyncio.Queue[EngineEvent | None]") -> None:
+    def unlisten(self, queue: asyncio.Queue[EngineEvent | None]) -> None:
         """End a subscription."""
         self._queues.remove(queue)

@@ -399,7 +399,7 @@ class SimKernel:
         """As `Kernel.has_ipv6`."""
         return False
 
-    async def links_gone(self) -> AsyncGenerator[str, None]:
+    async def links_gone(self) -> AsyncGenerator[str]:
         """As `Kernel.links_gone`."""
         names: asyncio.Queue[str] = asyncio.Queue()
         self._state.watchers.append(names)
@@ -409,7 +409,7 @@ class SimKernel:
         finally:
             self._state.watchers.remove(names)
 
-    async def rules_touched(self) -> AsyncGenerator[tuple[str, str], None]:
+    async def rules_touched(self) -> AsyncGenerator[tuple[str, str]]:
         """As `Kernel.rules_touched`: nobody else writes rules here."""
         await asyncio.Event().wait()
         yield "", ""

@@ -454,7 +454,7 @@ class SimArchive(Programs):
         assert isinstance(found, bytes)
         return found
 
-    async def stream(self, repository: Repository, snapshot_id: str) -> AsyncGenerator[bytes, None]:
+    async def stream(self, repository: Repository, snapshot_id: str) -> AsyncGenerator[bytes]:
         """See `Archive`."""
         data = await self.read(repository, snapshot_id)
         for start in range(0, len(data), _CHUNK_BYTES):

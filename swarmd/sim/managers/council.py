@@ -34,7 +34,7 @@ _DAY = 86_400 * 10**9
 class Replica:
     """One manager's Raft member and store, for the lifetime of one process."""
 
-    def __init__(self, council: "Council", machine: Machine, process: Process) -> None:
+    def __init__(self, council: Council, machine: Machine, process: Process) -> None:
         self._council = council
         self._machine = machine
         host = machine.host

@@ -122,7 +122,7 @@ class Writers:
 
         try:
             mark, version = await self._ask(read)
-        except (SwarmError, UnansweredError):
+        except SwarmError, UnansweredError:
             return None
         self._histories.read(name, called, mark)
         return mark, version

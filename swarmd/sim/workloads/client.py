@@ -208,7 +208,7 @@ class Client:
         what = f"{handler} {request.params['id']}"
         try:
             again = await self._ask(handler, request)
-        except (UnansweredError, NotAuthenticatedError):  # the token may have been revoked since
+        except UnansweredError, NotAuthenticatedError:  # the token may have been revoked since
             return
         except SwarmError as error:
             self._world.violate(f"a retry of the acknowledged {what} was refused: {error}")

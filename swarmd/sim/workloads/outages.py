@@ -200,7 +200,7 @@ class Outages:
     async def _scan(self) -> None:
         await self._visitors.scan(_FAULT_S)
 
-    KINDS: ClassVar[Mapping[str, Callable[["Outages"], Awaitable[None]]]] = {
+    KINDS: ClassVar[Mapping[str, Callable[[Outages], Awaitable[None]]]] = {
         "proxy-hangs": _hang_proxy,
         "task-fails": _fail_task,
         "database-fails": _fail_database,

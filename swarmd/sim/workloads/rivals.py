@@ -110,7 +110,7 @@ class Rivals:
             mark = found.mark
         except NotFoundError:
             pass
-        except (SwarmError, UnansweredError):
+        except SwarmError, UnansweredError:
             return None, ""
         self._histories.read(name, called, mark)
         return mark, version

@@ -367,7 +367,7 @@ class MirrorKeeper:
         try:
             pool = await LocalPool.find(self._ports)
             return await pool.port.list_names(f"{pool.path}/{SNAPSHOTS}") if pool else ()
-        except (PreconditionError, OSError):
+        except PreconditionError, OSError:
             return ()  # `list_faults` reports that
 
     def is_busy(self, subject: str) -> bool:

@@ -113,7 +113,7 @@ class LocalPool:
         self._random = ports.random
 
     @classmethod
-    async def find(cls, ports: Ports) -> "LocalPool | None":
+    async def find(cls, ports: Ports) -> LocalPool | None:
         """Return the node's pool, or None if it has none."""
         info = await inspect_pool(ports)
         if info and info.problem:
@@ -121,7 +121,7 @@ class LocalPool:
         return cls(ports, ports.pool, info) if info and ports.pool else None
 
     @classmethod
-    async def open(cls, ports: Ports) -> "LocalPool":
+    async def open(cls, ports: Ports) -> LocalPool:
         """Return the node's pool, or raise PreconditionError if it has none."""
         if pool := await cls.find(ports):
             return pool

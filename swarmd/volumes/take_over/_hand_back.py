@@ -97,7 +97,7 @@ class HandBack:
             self._task.cancel()
 
     async def _work(
-        self, stage: Stage, previous_task: "asyncio.Task[object] | None"
+        self, stage: Stage, previous_task: asyncio.Task[object] | None
     ) -> Exception | None:
         if previous_task:
             if not self._is_switching:

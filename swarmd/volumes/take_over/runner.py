@@ -101,7 +101,7 @@ class TakeOvers:
         if project in self._journals:
             await self._save(project, None)
 
-    def _make_job(self, project: str, journal: Journal, *, is_resumed: bool) -> "_Job":
+    def _make_job(self, project: str, journal: Journal, *, is_resumed: bool) -> _Job:
         copies = Copies(self._ports, journal.order, self._remove_volume)
         return _Job(self._ports, project, journal, self._save, copies=copies, is_resumed=is_resumed)
 
@@ -261,7 +261,7 @@ class _Job:
         try:
             async with asyncio.timeout(_INSPECT_TIMEOUT_S):
                 container = await self._ports.engine.inspect_container(container_id)
-        except (EngineError, TimeoutError):
+        except EngineError, TimeoutError:
             self._may_have_started = True
         else:
             if container and container.labels.get(NAMESPACE_LABEL) == self._project:

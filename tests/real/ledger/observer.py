@@ -38,7 +38,7 @@ _STATUS_INTERVAL_S = 1.0
 
 
 @contextlib.contextmanager
-def observe(shop: Shop) -> Iterator["Observer"]:
+def observe(shop: Shop) -> Iterator[Observer]:
     """Each ledger has a new receiver, which knows of no earlier incident."""
     swarm = shop.swarm
     stop = threading.Event()

@@ -39,7 +39,7 @@ def created(folder: Path) -> Repository:
     return repository
 
 
-def by_hand(repository: Repository, *words: str) -> "subprocess.Popen[bytes]":
+def by_hand(repository: Repository, *words: str) -> subprocess.Popen[bytes]:
     argv = [programs.find("restic"), "--no-cache", "-q", "-r", repository.location, *words]
     return subprocess.Popen(argv, env=repository.environment, stdin=subprocess.PIPE)
 
@@ -77,7 +77,7 @@ def read_lock(repository: Repository, lock: str) -> dict:
 
 
 @contextlib.contextmanager
-def hold_lock(repository: Repository, *argv: str) -> Iterator["subprocess.Popen[bytes]"]:
+def hold_lock(repository: Repository, *argv: str) -> Iterator[subprocess.Popen[bytes]]:
     """Run a backup that waits for its input."""
     environment = {**os.environ, **repository.environment, "RESTIC_REPOSITORY": repository.location}
     with subprocess.Popen(argv, env=environment, stdin=subprocess.PIPE) as process:

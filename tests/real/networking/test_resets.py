@@ -30,7 +30,7 @@ class Clients:
         self._swarm = swarm
         self._stack = stack
 
-    def start(self, number: int, *argv: str, container: str = "") -> "subprocess.Popen[str]":
+    def start(self, number: int, *argv: str, container: str = "") -> subprocess.Popen[str]:
         swarm = self._swarm
         if container:
             pid = swarm.engine_docker(number, "inspect", "-f", "{{.State.Pid}}", container).strip()
@@ -40,7 +40,7 @@ class Clients:
         self._stack.callback(process.kill)
         return process
 
-    def keep(self, number: int, *targets: str, container: str = "") -> "subprocess.Popen[str]":
+    def keep(self, number: int, *targets: str, container: str = "") -> subprocess.Popen[str]:
         argv = (sys.executable, "-S", waiting_peers.__file__, "keep", *targets)
         process = self.start(number, *argv, container=container)
         assert process.stdout is not None
@@ -94,12 +94,12 @@ def await_replacement(swarm: RealSwarm, service: str, old_id: str) -> float:
     return time.perf_counter()
 
 
-def read_results(client: "subprocess.Popen[str]") -> list[Any]:
+def read_results(client: subprocess.Popen[str]) -> list[Any]:
     client.terminate()
     return [json.loads(line) for line in client.communicate()[0].splitlines()]
 
 
-def check_resets(replaced_at: float, *clients: "subprocess.Popen[str]") -> None:
+def check_resets(replaced_at: float, *clients: subprocess.Popen[str]) -> None:
     time.sleep(max(0.0, replaced_at + SOON_S - time.perf_counter()))
     results = [result for client in clients for result in read_results(client)]
     delays = [(one["target"], (one["failed_at"] or math.inf) - replaced_at) for one in results]

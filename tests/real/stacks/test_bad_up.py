@@ -100,7 +100,7 @@ def test_an_update_that_stays_unhealthy_is_taken_back(swarm: RealSwarm, tmp_path
 def check_compose_is_redirected(swarm: RealSwarm, folder: Path) -> None:
     """Through swarmd's socket, Compose manages its own containers, and pretends nothing else."""
 
-    def stop(project: str) -> "subprocess.CompletedProcess[str]":
+    def stop(project: str) -> subprocess.CompletedProcess[str]:
         program = Path(swarm.docker_command(1)[0]).with_name("docker-compose")
         variables = os.environ | {"DOCKER_HOST": swarm.daemons[1].url, "CHECK": "exit 0"}
         command = [program, "-p", project, "stop"]

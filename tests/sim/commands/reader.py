@@ -433,6 +433,6 @@ def _capture(work: Callable[[], list[str]]) -> tuple[str, list[str]]:
     with contextlib.redirect_stdout(io.StringIO()) as story:
         try:
             failures = work()
-        except (Exception, pytest.fail.Exception):
+        except Exception, pytest.fail.Exception:
             failures = [f"following the advice has raised {traceback.format_exc()}"]
     return story.getvalue(), failures

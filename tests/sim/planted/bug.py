@@ -28,7 +28,7 @@ class Finder(Protocol):
         """The violation; empty if there was none."""
         ...
 
-    def others(self) -> Iterator["Finder"]:
+    def others(self) -> Iterator[Finder]:
         """The same with other seeds."""
         ...
 
@@ -48,7 +48,7 @@ class Transcript(msgspec.Struct, frozen=True):
         except ContradictionError as error:
             return str(error)
 
-    def others(self) -> Iterator["Transcript"]:
+    def others(self) -> Iterator[Transcript]:
         return iter(())
 
 
@@ -66,7 +66,7 @@ class Schedule(msgspec.Struct, frozen=True):
     def find(self) -> str:
         return next(iter(run_schedule(self.voters, self.seed, self.faults).violations), "")
 
-    def others(self) -> Iterator["Schedule"]:
+    def others(self) -> Iterator[Schedule]:
         return (Schedule(self.voters, seed, self.faults) for seed in range(400))
 
 
@@ -83,7 +83,7 @@ class Seed(msgspec.Struct, frozen=True):
     def find(self) -> str:
         return run_seed(self.seed, mix=self.mix).violation
 
-    def others(self) -> Iterator["Seed"]:
+    def others(self) -> Iterator[Seed]:
         return (Seed(seed, self.mix) for seed in range(100) if seed != self.seed)
 
 

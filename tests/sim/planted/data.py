@@ -33,7 +33,7 @@ class Steps(msgspec.Struct, frozen=True):
     def find(self) -> str:
         return run_quietly(self.seed, self.steps)
 
-    def others(self) -> Iterator["Steps"]:
+    def others(self) -> Iterator[Steps]:
         return iter(())
 
 

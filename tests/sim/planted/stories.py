@@ -49,7 +49,7 @@ class Story(msgspec.Struct, frozen=True):
             patch.setattr(run, "LIVENESS_S", SETTLING_S)
             return run.run(self.seed, mix=self.mix).violation
 
-    def others(self) -> Iterator["Story"]:
+    def others(self) -> Iterator[Story]:
         return (Story(self.acts, self.mix, seed) for seed in range(1, 100))
 
 

@@ -43,7 +43,7 @@ Link = tuple[RaftID, RaftID]
 class Machine:
     """Keeps every operation, in order."""
 
-    def __init__(self, world: "World", me: RaftID) -> None:
+    def __init__(self, world: World, me: RaftID) -> None:
         self.world = world
         self.me = me
         self.ops: list[int] = []

@@ -141,7 +141,7 @@ class Manager:
         status = self.statuses.get(TaskID(f"t{number}"))
         return status.state.value if status else ""
 
-    async def connect(self) -> "Client":
+    async def connect(self) -> Client:
         await asyncio.sleep(0.001)
         if not self.is_here:
             raise ConnectionError("no manager answers")

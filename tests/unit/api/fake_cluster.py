@@ -230,7 +230,7 @@ class FakeCluster:
 
     async def read_logs(
         self, select: SelectTasks, options: LogOptions, progress: LogProgress
-    ) -> AsyncGenerator[LogBatch, None]:
+    ) -> AsyncGenerator[LogBatch]:
         self.log_options.append(options)
         self.selected = [task.id for task in select(self.view())]
         self.log_progress.append(progress)
@@ -246,7 +246,7 @@ class FakeCluster:
     def is_leader(self) -> bool:
         return self.leads
 
-    async def ask_leader(self, payload: bytes, *, is_write: bool) -> AsyncGenerator[bytes, None]:
+    async def ask_leader(self, payload: bytes, *, is_write: bool) -> AsyncGenerator[bytes]:
         del is_write
         if self.failures:
             raise self.failures.pop(0)
@@ -254,9 +254,7 @@ class FakeCluster:
             raise NoLeaderError
         return self._answers(self.leader, payload)
 
-    async def _answers(
-        self, leader: ClusterHandlers, payload: bytes
-    ) -> AsyncGenerator[bytes, None]:
+    async def _answers(self, leader: ClusterHandlers, payload: bytes) -> AsyncGenerator[bytes]:
         async with contextlib.aclosing(leader.forwarder.serve(payload)) as items:
             async for item in items:
                 if self.lost_answers:

@@ -127,7 +127,7 @@ async def test_a_stream_is_sent_as_it_comes_and_closed_when_the_client_goes(
     """`docker service logs -f`, then Ctrl-C."""
     closed = asyncio.Event()
 
-    async def lines() -> AsyncGenerator[bytes, None]:
+    async def lines() -> AsyncGenerator[bytes]:
         try:
             yield b"one"
             await asyncio.Event().wait()
@@ -148,7 +148,7 @@ async def test_a_stream_is_sent_as_it_comes_and_closed_when_the_client_goes(
 
 
 async def test_a_stream_that_breaks_does_not_look_whole(tmp_path: Path, hosts: list[str]) -> None:
-    async def lines() -> AsyncGenerator[bytes, None]:
+    async def lines() -> AsyncGenerator[bytes]:
         yield b"one"
         raise UnavailableError("the node is gone")
 
@@ -172,7 +172,7 @@ async def test_the_end_cuts_streams_and_lets_short_requests_finish(
     finish = asyncio.Event()
     entered = asyncio.Event()
 
-    async def endless() -> AsyncGenerator[bytes, None]:
+    async def endless() -> AsyncGenerator[bytes]:
         yield b"one"
         await asyncio.Event().wait()
 

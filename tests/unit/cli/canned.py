@@ -69,7 +69,7 @@ class Canned:
 
 
 class _Handler(socketserver.StreamRequestHandler):
-    server: "_Server"
+    server: _Server
 
     def handle(self) -> None:
         method, target, _ = self.rfile.readline().decode().split(" ")

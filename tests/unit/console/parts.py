@@ -70,7 +70,7 @@ class Daemon:
         return slot.partition(".")[0], self.saved.get(slot, [])
 
     @contextlib.asynccontextmanager
-    async def serving(self) -> AsyncIterator["Daemon"]:
+    async def serving(self) -> AsyncIterator[Daemon]:
         await self.cluster.found()
         runner = web.ServerRunner(web.Server(self._serve, handler_cancellation=True))
         await runner.setup()

@@ -45,7 +45,7 @@ def resolve(name):
         return origin[tuple(arguments)]
     try:
         return resolve_name(RENAMED.get(name, name))
-    except (ImportError, AttributeError):
+    except ImportError, AttributeError:
         pytest.fail(f"{name} is gone: give it a row in RENAMED")
 
 

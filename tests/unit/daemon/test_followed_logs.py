@@ -78,7 +78,7 @@ async def await_task(swarm: Swarm) -> None:
     assert await swarm.world.until(is_running, WITHIN_S)
 
 
-async def follow(manager: Machine, tail: str = "all") -> AsyncGenerator[bytes, None]:
+async def follow(manager: Machine, tail: str = "all") -> AsyncGenerator[bytes]:
     query = {"stdout": "1", "follow": "1", "tail": tail}
     request = Request(
         method="GET", target="/services/web/logs", params={"id": "web"}, version=API, query=query
@@ -86,7 +86,7 @@ async def follow(manager: Machine, tail: str = "all") -> AsyncGenerator[bytes, N
     return (await manager.daemon.nouns.handlers()["service_logs"](request)).body
 
 
-async def collect(body: AsyncGenerator[bytes, None], numbers: list[int]) -> None:
+async def collect(body: AsyncGenerator[bytes], numbers: list[int]) -> None:
     async for data in body:
         for stream, line in frames(data):
             assert stream == 1, line

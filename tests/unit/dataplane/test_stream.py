@@ -30,9 +30,7 @@ class Leader:
         self.opened: list[float] = []
         self.is_opened = asyncio.Event()
 
-    async def stream(
-        self, address: str, method: str, payload: bytes
-    ) -> AsyncGenerator[bytes, None]:
+    async def stream(self, address: str, method: str, payload: bytes) -> AsyncGenerator[bytes]:
         assert (address, method, payload) == ("leader", "dispatcher.data_plane", b"session")
         self.opened.append(asyncio.get_running_loop().time())
         self.is_opened.set()

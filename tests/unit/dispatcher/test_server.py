@@ -100,7 +100,7 @@ class Scene:
             *(PutNode(record=node) for node in tables.nodes().values()),
         )
 
-    async def session(self, node_id: NodeID) -> tuple[AsyncGenerator[bytes, None], str]:
+    async def session(self, node_id: NodeID) -> tuple[AsyncGenerator[bytes], str]:
         """A new one, and its id."""
         node = self.store.view().node(node_id)
         assert node is not None
@@ -110,7 +110,7 @@ class Scene:
         message = unpack(await anext(stream), SessionMessage)
         return stream, message.session_id
 
-    async def planes(self, node_id: NodeID, session_id: str) -> AsyncGenerator[bytes, None]:
+    async def planes(self, node_id: NodeID, session_id: str) -> AsyncGenerator[bytes]:
         """A stream that was read up to now."""
         stream = self.dispatcher.data_plane(_peer(node_id), session_id.encode())
         while unpack(await anext(stream), PlaneChange).has_more:

@@ -60,7 +60,7 @@ class Host:
 
     async def logs(
         self, container_id: str, *, tail: str, since: str, **_: object
-    ) -> AsyncGenerator[LogChunk, None]:
+    ) -> AsyncGenerator[LogChunk]:
         if container_id not in self.written:
             raise EngineError(404, "No such container")
         after = moment_ns(since or "0", 0)

@@ -24,7 +24,7 @@ from tests.unit.kept_logs.helpers.swarm import CRASH, hosts
 from tests.unit.stacks.simulated import Shop, simulated
 
 T = TypeVar("T")
-Body = AsyncGenerator[bytes, None]
+Body = AsyncGenerator[bytes]
 SEARCH = "service logs --grep broken web"
 LINE = b"2100-01-01T00:00:00.000000000Z stdout F broken"
 
@@ -64,7 +64,7 @@ async def rest(body: Body) -> bytes:
 def third_sends(shop: Shop, batches: Callable[[], Iterable[Batch]]) -> None:
     """Two a second."""
 
-    async def search(_: Query) -> AsyncGenerator[Batch, None]:
+    async def search(_: Query) -> AsyncGenerator[Batch]:
         yield Batch()
         for batch in batches():
             await asyncio.sleep(0.5)

@@ -9,7 +9,7 @@ from swarmd.ports import Peer
 class Pipe:
     """One end; `other` is the other."""
 
-    other: "Pipe"
+    other: Pipe
 
     def __init__(self, peer: Peer) -> None:
         self.peer = peer

@@ -75,11 +75,11 @@ class Desk:
     async def break_down(self, _peer: Peer, _payload: bytes) -> bytes:
         raise ZeroDivisionError
 
-    async def count(self, _peer: Peer, payload: bytes) -> AsyncGenerator[bytes, None]:
+    async def count(self, _peer: Peer, payload: bytes) -> AsyncGenerator[bytes]:
         for index in range(int(payload)):
             yield str(index).encode()
 
-    async def pour(self, _peer: Peer, _payload: bytes) -> AsyncGenerator[bytes, None]:
+    async def pour(self, _peer: Peer, _payload: bytes) -> AsyncGenerator[bytes]:
         """A megabyte in many items, for ever."""
         try:
             while True:
@@ -88,7 +88,7 @@ class Desk:
         finally:
             self.cancelled += 1
 
-    async def count_then_refuse(self, _peer: Peer, _payload: bytes) -> AsyncGenerator[bytes, None]:
+    async def count_then_refuse(self, _peer: Peer, _payload: bytes) -> AsyncGenerator[bytes]:
         yield b"0"
         raise NotFoundError("task", "t1")
 

@@ -62,7 +62,7 @@ class Ledger:
 class Node:
     """One machine: its disk lives longer than its member."""
 
-    def __init__(self, cluster: "Cluster", me: RaftID, disk: MemoryDisk, seed: int) -> None:
+    def __init__(self, cluster: Cluster, me: RaftID, disk: MemoryDisk, seed: int) -> None:
         self.cluster = cluster
         self.me = me
         self.disk = disk

@@ -106,7 +106,7 @@ class Loopback(Transport):  # type: ignore[misc]  # pysyncobj has no types
 
 
 class Stock(SyncObj):  # type: ignore[misc]  # pysyncobj has no types
-    def __init__(self, cluster: "Cluster", me: str, others: list[str], batch_bytes: int) -> None:
+    def __init__(self, cluster: Cluster, me: str, others: list[str], batch_bytes: int) -> None:
         self.cluster = cluster
         self.seen: list[object] = []
         super().__init__(

@@ -55,7 +55,7 @@ class Model:
         self.records: dict[tuple[Kind, str], Records] = {}
         self.specs: dict[tuple[str, int], StoredSpec] = {}
 
-    def copy(self) -> "Model":
+    def copy(self) -> Model:
         other = Model()
         other.records = dict(self.records)
         other.specs = dict(self.specs)

@@ -283,7 +283,7 @@ def test_any_json_is_a_record_or_a_refusal(value: object) -> None:
     for kind in (ContainerSpec, ResourceRequirements):
         try:
             record = convert(value, kind)
-        except (msgspec.ValidationError, BadRequestError):
+        except msgspec.ValidationError, BadRequestError:
             continue
         assert convert(to_docker(record), kind) == record
 

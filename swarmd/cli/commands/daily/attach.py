@@ -47,11 +47,11 @@ class OneOff:
         previous_handler = signal.signal(signal.SIGTERM, signal.default_int_handler)
         try:
             return self._follow()
-        except (KeyboardInterrupt, BrokenPipeError):
+        except KeyboardInterrupt, BrokenPipeError:
             self._send_order("stop")
             self._has_ended = True
             raise
-        except (SwarmError, OSError):
+        except SwarmError, OSError:
             if self._was_started and not self._has_ended:
                 warn(f"The command may still run: see `swarmd service ps {self._name}`")
             raise

@@ -231,7 +231,7 @@ def _may_be_short_name(session: Session, name: str) -> bool:
     """Whether any stack has a service with this short name.  Used if the files cannot be read."""
     try:
         services = session.client.list("/services")
-    except (SwarmError, OSError):
+    except SwarmError, OSError:
         return False
     return any(service["Spec"]["Name"].endswith(name_in("", name)) for service in services)
 
@@ -240,7 +240,7 @@ def _list_declared(target: Target) -> set[str]:
     """Return the services in the project's files, or an empty set if those cannot be loaded."""
     try:
         loaded = target.load()
-    except (SwarmError, OSError):
+    except SwarmError, OSError:
         return set()
     return {*loaded.model["services"], *loaded.left_out} if loaded else set()
 
@@ -248,7 +248,7 @@ def _list_declared(target: Target) -> set[str]:
 def _find_replica(target: Target, container_name: str) -> tuple[str, int] | None:
     try:
         return target.find_replica(container_name)
-    except (SwarmError, OSError):  # Broken Compose files must not block access to a container.
+    except SwarmError, OSError:  # Broken Compose files must not block access to a container.
         return None
 
 

@@ -150,7 +150,7 @@ def reboot(session: Session, args: list[str], /, **flags: Any) -> None:
         remote.say("Tasks do not move back by themselves: `swarmd rebalance` spreads them.")
 
 
-def _reboot(fleet: "_Fleet", node: Json, host: Facts, notes: Json) -> None:
+def _reboot(fleet: _Fleet, node: Json, host: Facts, notes: Json) -> None:
     """Drain and reboot one host, or resume that work from `notes`, which are keyed by node id.
 
     A note holds the node's former availability, its boot id before the reboot, and the services

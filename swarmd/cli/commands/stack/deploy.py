@@ -164,7 +164,7 @@ def _build(
     flags: Mapping[str, Any],
     messages: Messages,
     *,
-    copies: "PendingCopies | None" = None,
+    copies: PendingCopies | None = None,
 ) -> compose.Loaded:
     """With --build, build and ship the images, and return the stack that uses them."""
     if flags["build"]:

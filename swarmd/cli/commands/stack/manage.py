@@ -113,7 +113,7 @@ def remove_stacks(
     detach: bool,
     purge: bool,
     kept: Container[tuple[str, str]] = (),
-    messages: "Messages | None" = None,
+    messages: Messages | None = None,
 ) -> None:
     """Do what `stack rm` does.  The objects in `kept`, each a kind and a name, stay."""
     from swarmd.cli.commands.stack.messages import PRINTED  # noqa: PLC0415 - keep `ls` lean

@@ -168,7 +168,7 @@ def _describe_outages(client: Client, node_ids: set[str]) -> list[str]:
     """Describe the problems of these nodes, which include the age of their slots' backups."""
     try:
         problems = client.list("/swarmd/problems")
-    except (ApiError, UnavailableError):
+    except ApiError, UnavailableError:
         return []  # Docker has no such list, and the next poll reports any other cause
     return [
         one_line(f"{problem['Title']}: {problem['Cause']}")

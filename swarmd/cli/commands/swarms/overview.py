@@ -57,7 +57,7 @@ def _is_default_redundant() -> bool:
                 return True
         key = "ClusterID" if "ClusterID" in default else "Host"
         return any(read_record(name).get(key) == default[key] for name in list_names())
-    except (SwarmError, OSError):  # the report of that swarm gives the cause
+    except SwarmError, OSError:  # the report of that swarm gives the cause
         return False
 
 

@@ -36,7 +36,7 @@ class People:
     def token(self, *argv: str) -> str:
         return self.root("token", "create", *argv).decode().strip()
 
-    def start(self, *argv: str, token: str = "", **variables: str) -> "subprocess.Popen[str]":
+    def start(self, *argv: str, token: str = "", **variables: str) -> subprocess.Popen[str]:
         """`swarmd` with a token, or else `docker`."""
         program = [sys.executable, "-m", "swarmd"] if token else ["docker"]
         remote = {"SWARMD_HOST": f"https://{self.address}", "SWARMD_TOKEN": token}

@@ -66,7 +66,7 @@ class Outside:
         host.eventually("sshd listens", lambda: ":22 " in host.run("ss", "-ltn"))
 
     @contextlib.contextmanager
-    def _started(self, *args: str) -> Iterator["subprocess.Popen[str]"]:
+    def _started(self, *args: str) -> Iterator[subprocess.Popen[str]]:
         """Swarmd there, until the block ends.  It sees no daemon of this machine."""
         hide = 'mount -t tmpfs tmpfs /run; mount -t tmpfs tmpfs /var/lib; exec "$@"'
         enter = (*self._enter, "unshare", "--mount", "sh", "-ec", hide, "sh")

@@ -50,7 +50,7 @@ class Client:
         self.api = api
         self._who = who
 
-    def of(self, *rights: str, **more: str) -> "Client":
+    def of(self, *rights: str, **more: str) -> Client:
         return Client(self.api, caller(*rights, **more))
 
     async def ask(self, line: str, body: object = None, **query: object) -> Answer:

@@ -116,7 +116,7 @@ async def test_events_of_commands_and_volumes_are_left_out(with_labels: bool) ->
         + event("volume", "mount", {"destination": HIDDEN})
     )
 
-    async def in_pieces() -> AsyncGenerator[bytes, None]:
+    async def in_pieces() -> AsyncGenerator[bytes]:
         for start in range(0, len(lines), 7):
             yield lines[start : start + 7]
 

@@ -72,7 +72,7 @@ class Worker:
     def standing(self) -> Standing:
         return Standing(state="active")
 
-    def discover(self, payload: bytes) -> AsyncGenerator[bytes, None]:
+    def discover(self, payload: bytes) -> AsyncGenerator[bytes]:
         if self.is_cut_off:
             raise UnavailableError("no manager")
         return self.manager.serve(self.peer, payload)

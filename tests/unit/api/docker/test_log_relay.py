@@ -48,7 +48,7 @@ def make_old(api: Api) -> None:
 def make_silent(api: Api) -> None:
     """Its host loses power after the batches, so no error arrives."""
 
-    async def read_logs(*_: object) -> AsyncGenerator[LogBatch, None]:
+    async def read_logs(*_: object) -> AsyncGenerator[LogBatch]:
         for batch in api.cluster.batches:
             yield batch
         api.cluster.leads = False

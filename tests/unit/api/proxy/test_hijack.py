@@ -24,7 +24,7 @@ class Ends(NamedTuple):
 
 
 @contextlib.asynccontextmanager
-async def engine_socket(path: Path) -> AsyncIterator["asyncio.Queue[Streams]"]:
+async def engine_socket(path: Path) -> AsyncIterator[asyncio.Queue[Streams]]:
     """Connections to a bare engine, after it has told its version on those that ask for it."""
     taken: asyncio.Queue[Streams] = asyncio.Queue()
     open_writers = []

@@ -87,7 +87,7 @@ async def test_bodies_stream_both_ways_at_once(
     engine.on("POST /build", lambda: echo)
     heard: asyncio.Queue[bytes] = asyncio.Queue()
 
-    async def speak() -> AsyncGenerator[bytes, None]:
+    async def speak() -> AsyncGenerator[bytes]:
         yield b"one"
         yield await heard.get() + b" two"
 

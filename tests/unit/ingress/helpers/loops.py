@@ -122,7 +122,7 @@ class Recorder:
             return self.datagrams
         return "-N DOCKER-USER" if argv[0] == "iptables" else ""
 
-    def hold_port(self, protocol: str, port: int, address: str) -> "Held":
+    def hold_port(self, protocol: str, port: int, address: str) -> Held:
         assert ":" not in address
         if (protocol, port) in self.taken:
             raise OSError(98, "Address already in use")

@@ -10,7 +10,7 @@ from tests.house.tree import ROOT
 
 def run(
     folder: Path, source: str, *flags: str, wait_factor: int = 1
-) -> "subprocess.CompletedProcess[str]":
+) -> subprocess.CompletedProcess[str]:
     (folder / "test_it.py").write_text(source)
     plugins = ("-p", "pytest_timeout", "-p", "_hypothesis_pytestplugin", "-p", "tests.conftest")
     return subprocess.run(
