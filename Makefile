@@ -4,13 +4,10 @@
 PYTHON ?= python3
 VENV ?= .venv
 BIN = $(VENV)/bin
-# The package bundles the distribution's Python, as one that a host builds does.
-PACKAGE_PYTHON ?= /usr/bin/python3
-PACKAGE_VENV ?= .venv-package
 # The latest release.
 RELEASED = 6bb5cd7c
 
-.PHONY: demo demo-down package package-arm64 release releasable docs
+.PHONY: demo demo-down package package-arm64 lock release release-packages releasable docs
 .PHONY: check quick-tests test test-all test-benchmarks test-tools booted lint lint-workflows report seeds setup system clean
 
 demo: system setup
@@ -21,26 +18,32 @@ demo: system setup
 demo-down:
 	@$(if $(wildcard $(BIN)/python),$(BIN)/python,$(PYTHON)) -m tools.demo down
 
-# swarmd with its own Python and restic: a .deb and an archive, in dist.
+# swarmd with its own Python and restic: a .deb and an archive, in dist.  Two builds of one commit are equal.
+PACKAGE = SOURCE_DATE_EPOCH=$$(git log -1 --format=%ct 2>/dev/null) $(BIN)/swarmd package --output dist
 package: dist/built
 
-dist/built: $(PACKAGE_VENV)/bin/restic tools/package $(shell find swarmd packaging -type f -not -name '*.pyc')
-	@PYTHON="$(PACKAGE_PYTHON)" tools/system package
-	tools/package $(PACKAGE_VENV) dist
+dist/built: $(VENV)/installed $(shell find swarmd packaging -type f -not -name '*.pyc')
+	$(PACKAGE)
 	@touch $@
 
-# The same for arm64, on another architecture, under emulation.
-package-arm64: $(PACKAGE_VENV)/bin/restic
-	@tools/system arm64
-	tools/package-arm64 $(PACKAGE_VENV) dist
+package-arm64: setup
+	$(PACKAGE) --architecture arm64
+
+# Renews the locks of the Python packages, and of the package's Python and restic.  On Debian.
+lock: setup
+	$(BIN)/uv lock --upgrade
+	$(BIN)/uv export --quiet --group dev --no-emit-project --no-header --output-file requirements.lock
+	$(BIN)/python -m tools.lock_archives
 
 # All files of a release, in dist/release (docs/design/releasing.md).  SIGNING_KEY=FINGERPRINT names a key of gpg.
 ARCHITECTURES = amd64 arm64
-FOREIGN_ARCHITECTURES = $(filter-out $(shell dpkg --print-architecture 2>/dev/null),$(ARCHITECTURES))
-release: releasable package $(if $(filter arm64,$(FOREIGN_ARCHITECTURES)),package-arm64)
-	tools/release build "$(SIGNING_KEY)" $(PACKAGE_VENV) $(ARCHITECTURES)
+release: releasable release-packages
+	tools/release build "$(SIGNING_KEY)" $(VENV) $(ARCHITECTURES)
 
-# Refuses before the packages are built, which takes minutes.
+release-packages: setup releasable
+	$(PACKAGE) $(ARCHITECTURES:%=--architecture %)
+
+# Refuses before the packages are built.
 releasable:
 	@tools/system release
 	@tools/release check "$(SIGNING_KEY)"
@@ -73,11 +76,6 @@ test-all: test-tools
 # A tiny run of each benchmark.
 test-benchmarks: test-tools
 	$(PYTEST) --tier benchmarks tests/benchmarks
-
-$(PACKAGE_VENV)/bin/restic: pyproject.toml requirements.lock tools/get-restic
-	@PYTHON="$(PACKAGE_PYTHON)" tools/system python
-	PYTHON="$(PACKAGE_PYTHON)" tools/setup $(PACKAGE_VENV)
-	tools/get-restic $(PACKAGE_VENV)
 
 test-tools: system setup package .engine/bin/docker-compose .firewalls/fetched .sshd/fetched
 	@tools/system test
@@ -115,13 +113,11 @@ booted: system setup package .engine/bin/docker-compose .machine/trixie/disk .ho
 	@tools/system booted
 	tools/get-machine $(@D)
 
-# The package of the latest release, which the machine and the hosts are upgraded from.
+# The packages of the latest release, which the machine and the hosts are upgraded from, and its Python.
 test-tools: .hosts/released/built
-.hosts/released/built: tests/fixtures/$(RELEASED)/packaging.tar.xz | package
-	rm -rf $(@D) && mkdir -p $(@D)
-	for part in swarmd packaging; do tar -C $(@D) -xf $(<D)/$$part.tar.xz; done
-	cd $(@D) && PYTHONPATH=$$PWD tools/package $(abspath $(PACKAGE_VENV)) dist
-	@touch $@
+.hosts/released/built: tests/fixtures/$(RELEASED)/packaging.tar.xz tools/get-released | $(BIN)/restic
+	@PYTHON=/usr/bin/python3 tools/system released
+	tools/get-released $(<D) $(VENV) $(@D)
 
 # The files of hosts with Debian 12 and 13.
 test-tools: .hosts/bookworm/built .hosts/trixie/built
@@ -175,10 +171,10 @@ test-tools: .keepalived/bin/keepalived
 .keepalived/bin/keepalived: tools/get-keepalived tools/unpack-program
 	tools/get-keepalived .keepalived
 
-# swarmd looks for restic beside its Python.  Not part of `setup`, which also works without Debian.
+# swarmd looks for restic beside its Python.  Not part of `setup`, because it is a program for Linux.
 test-tools: $(BIN)/restic
-$(BIN)/restic: $(VENV)/installed tools/get-restic
-	tools/get-restic $(VENV)
+$(BIN)/restic: packaging/archives.lock | setup
+	$(BIN)/python -m tools.get_restic
 
 .firewalls/fetched: tools/get-firewalls | system
 	tools/get-firewalls .firewalls
@@ -200,4 +196,4 @@ system:
 	@tools/system
 
 clean:
-	rm -rf $(VENV) $(PACKAGE_VENV) .actionlint .engine .cli .traefik .haproxy .keepalived .rclone .rsync .firewalls .sshd .mirrors .buildx .images .hosts .machine dist
+	rm -rf $(VENV) .actionlint .engine .cli .traefik .haproxy .keepalived .rclone .rsync .firewalls .sshd .mirrors .buildx .images .hosts .machine dist

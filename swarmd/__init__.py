@@ -7,6 +7,7 @@ Each package's `__init__.py` lists its modules.
     console     the web console
     apps        applications from templates
     deploy      the steps of a deployment, shared by cli, console and apps
+    packager    builds the package that hosts install
     client      the client of the daemon's API, which those packages use
     daemon      the daemon's process; `swarm init`, `join` and `leave`
     node        what runs on every host, such as the renewal of its certificate

@@ -1,7 +1,6 @@
 """List what an unpacked package bundles, with versions and licences, as tab-separated values.
 
-Usage: `python -m tools.components ROOT`, with the Python that built the package.
-It fails if a component comes without the text of its licence.
+Usage: `python -m tools.components ROOT`.  It fails if a component comes without the text of its licence.
 """
 
 import re
@@ -11,27 +10,20 @@ from importlib import metadata
 from pathlib import Path
 from typing import NamedTuple
 
-_BUNDLE = Path("usr/lib/swarmd/_internal")
-_COPYRIGHT = Path("usr/share/doc/swarmd/copyright")
-_CONSOLE_LIBRARIES = _BUNDLE / "swarmd/console/static/vendor"
+from swarmd.packager import sources
+from swarmd.packager.runtime import LICENCES, SITE_PACKAGES
+
+_RUNTIME = Path("usr/lib/swarmd")
+_SITE = _RUNTIME / SITE_PACKAGES
+_CONSOLE_LIBRARIES = _SITE / "swarmd/console/static/vendor"
 _UNNAMED_LICENCE = "see its text"
 #: The licences of the components whose metadata does not name one.
 _LICENCES = {
     "@xterm/addon-fit": "MIT",
     "@xterm/xterm": "MIT",
     "htm": "Apache-2.0",
-    "libbz2": "bzip2-1.0.6",
-    "libcrypto": "Apache-2.0",
-    "libffi": "MIT",
-    "liblzma": "public domain",
-    "libpython3": "Python-2.0",
-    "libsqlite3": "public domain",
-    "libssl": "Apache-2.0",
-    "libuuid": "BSD-3-Clause",
-    "libz": "Zlib",
     "preact": "MIT",
     "requests-unixsocket": "Apache-2.0",
-    "restic": "BSD-2-Clause",
 }
 
 
@@ -47,35 +39,20 @@ class _Component(NamedTuple):
 
 def _list_components(root: Path) -> list[_Component]:
     """Return the components of the package that is unpacked in `root`, sorted by name."""
-    launcher = _Component(
-        "PyInstaller's bootloader",
-        metadata.version("pyinstaller"),
-        "GPL-2.0-or-later WITH Bootloader-exception",
-        "not required",
-    )
     components = [
-        launcher,
         *_list_python_packages(root),
-        *_list_debian_files(root),
+        *_list_archives(root),
         *_list_console_libraries(root),
     ]
     return sorted(components, key=lambda component: component.name.lower())
 
 
 def _list_python_packages(root: Path) -> Iterator[_Component]:
-    declared = set()
-    for folder in (root / _BUNDLE).glob("*.dist-info"):
+    for folder in (root / _SITE).glob("*.dist-info"):
         package = metadata.PathDistribution(folder)
-        declared.add(package.name)
         has_text = any(re.match("(?i)licen[cs]e|copying", path.name) for path in folder.iterdir())
         text = f"/{folder.relative_to(root)}" if has_text else ""
         yield _Component(package.name, package.version, _read_licence(package), text)
-
-    # PyInstaller follows optional imports into any package of the build's environment.
-    owners = metadata.packages_distributions()
-    modules = {path.name.partition(".")[0] for path in (root / _BUNDLE).iterdir()}
-    for name in {name for module in modules for name in owners.get(module, ())} - declared:
-        yield _Component(name, metadata.version(name), _UNNAMED_LICENCE, "")
 
 
 def _read_licence(package: metadata.Distribution) -> str:
@@ -92,14 +69,13 @@ def _read_licence(package: metadata.Distribution) -> str:
     return ", ".join(names) or _LICENCES.get(package.name, _UNNAMED_LICENCE)
 
 
-def _list_debian_files(root: Path) -> Iterator[_Component]:
-    """Read the sections that tools/package and tools/get-restic write into the copyright file."""
-    section = r"(?ms)^== (\S+)$.*?^This is Debian's build (\S+)\.\s"
-    versions = dict(re.findall(section, (root / _COPYRIGHT).read_text()))
-    for name in ("restic", *(path.name for path in (root / _BUNDLE).glob("lib*.so*"))):
-        licence = _LICENCES.get(name.partition(".")[0], _UNNAMED_LICENCE)
-        text = f"/{_COPYRIGHT}" if name in versions else ""
-        yield _Component(name, versions.get(name, ""), licence, text)
+def _list_archives(root: Path) -> Iterator[_Component]:
+    mark = root / _SITE / sources.FILES_FOLDER / sources.ARCHITECTURE_FILE
+    archives = sources.read_archives(mark.read_text())
+    for archive in (*archives.python, archives.restic):
+        folder = _RUNTIME / LICENCES / archive.name
+        text = f"/{folder}" if any((root / folder).glob("*")) else ""
+        yield _Component(archive.name, archive.version, archive.licence, text)
 
 
 def _list_console_libraries(root: Path) -> Iterator[_Component]:
@@ -116,7 +92,7 @@ def main(root: Path) -> None:
     if unlicensed := [component.name for component in components if not component.text]:
         sys.exit(
             f"components: the package lacks the licence of {', '.join(unlicensed)}. "
-            "Bundle the licence or exclude the component, in packaging/swarmd.spec or tools/package."
+            "Bundle the licence or exclude the component, in swarmd/packager/runtime.py."
         )
     for row in (_Component._fields, *components):
         print(*row, sep="\t")

@@ -14,6 +14,7 @@ import msgspec
 
 from swarmd.deploy import git
 from swarmd.errors import InvalidArgumentError, PreconditionError
+from swarmd.lib.caches import get_cache_folder
 from swarmd.lib.large_files import choose_large_temp_dir
 from swarmd.lib.printable import one_line, quote_word
 
@@ -102,9 +103,8 @@ def _normalize(source: str) -> str:
 
 
 def _get_cache_path(source: str) -> Path:
-    home = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
     key = hashlib.sha256(os.fsencode(_normalize(source))).hexdigest()
-    return home / "swarmd" / "catalogues" / f"{key}.json"
+    return get_cache_folder() / "catalogues" / f"{key}.json"
 
 
 def _list_entries(source: str, *, refresh: bool) -> list[Entry]:

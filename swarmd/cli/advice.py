@@ -25,7 +25,7 @@ _DATA_COMMANDS = {
 }
 _DATA_FLAGS = ("format", "json")
 #: Commands that do not go to a named swarm, and so need no `--swarm`.
-_LOCAL_COMMANDS = {"completion", "context", "daemon", "front", "remote", "version"}
+_LOCAL_COMMANDS = {"completion", "context", "daemon", "front", "package", "remote", "version"}
 _PROJECT_FLAGS = {"-f", "-p", "--env-file", "--file", "--project-directory", "--project-name"}
 #: Matches "swarmd " at the start of a suggested command.  Its groups are the next word and the rest
 #: of the line.

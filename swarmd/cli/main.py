@@ -81,6 +81,7 @@ _GROUPS = {
         "swarmd.cli.commands.recover:recover",
         "Recover the swarm on this manager after losing quorum",
     ),
+    "package": ("swarmd.cli.commands.package:package", "Build the package that hosts install"),
     "completion": ("swarmd.cli.commands.completion:completion", "Print a shell completion script"),
     "version": ("swarmd.cli.commands.version:version", "Show the versions of swarmd and Docker"),
     "daemon": ("swarmd.cli.commands.daemon:daemon", "Run the daemon beside this machine's engine"),

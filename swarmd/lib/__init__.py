@@ -10,7 +10,8 @@ turns        spreads the work of many tasks over turns of the event loop
 settled      lets callers wait until a loop has applied their change
 decoding     the exceptions that malformed input raises
 reading      reads a body that arrives in chunks
-large_files  chooses a directory on disk for large temporary files
+large_files  chooses a directory on disk for large temporary files, and replaces a file whole
+caches       the user's folder for caches
 redact       hides secret fields in a record's repr
 advice       the advice that follows an error or a warning
 printable    makes untrusted text safe to print

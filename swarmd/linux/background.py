@@ -35,9 +35,7 @@ _POLL_INTERVAL_S = 0.02
 
 def own_command(*words: str) -> tuple[str, ...]:
     """Return the command line that runs this installation's `swarmd` with these arguments."""
-    is_packaged = getattr(sys, "frozen", False)
-    module_options = () if is_packaged else ("-P", "-m", "swarmd")
-    return (sys.executable, *module_options, *words)
+    return (sys.executable, "-I" if sys.flags.isolated else "-P", "-m", "swarmd", *words)
 
 
 async def start_apart(

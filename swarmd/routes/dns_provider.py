@@ -54,9 +54,6 @@ def main() -> None:
     if trusted := find_roots():  # else requests uses a list of its own
         os.environ["REQUESTS_CA_BUNDLE"] = trusted
     relax_libraries()
-    if getattr(sys, "frozen", False):
-        # Lexicon lists its providers by pkgutil, which knows only Python's own finder of files.
-        del sys.path_hooks[:-1]
     try:
         with contextlib.redirect_stdout(sys.stderr):  # some providers print their requests
             _run(call)

@@ -17,7 +17,7 @@ from pathlib import Path
 from tests.real.polling import attempts
 from tools.lab import cgroups, stores
 from tools.lab.busybox import busybox_tar
-from tools.lab.swarmd import PACKAGE_VENV
+from tools.lab.swarmd import RELEASED_VENV
 from tools.lab.waits import stretch
 
 ADDRESS = "192.0.2.11"
@@ -26,7 +26,7 @@ _PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 _ENABLED = ("containerd.service", "docker.service")
 _LONGEST_S = 90.0
 _PULL_CABLES = "ip link set group default down"
-#: $0 is the folder, $1 the control group, $2 the package's Python.  The mounts end with the namespace, the notes that
+#: $0 is the folder, $1 the control group, $2 the Python of released versions.  The mounts end with the namespace, the notes that
 #: systemd-nspawn keeps in /run/systemd too.
 _START = """
 set -e
@@ -195,7 +195,7 @@ class Booted(Host):
     def boot(self) -> None:
         """Returns when the engine answers."""
         self._clear_cgroup()
-        self._start("sh", "-c", _START, str(self._folder), self._cgroup, str(PACKAGE_VENV))
+        self._start("sh", "-c", _START, str(self._folder), self._cgroup, str(RELEASED_VENV))
         self.eventually("the engine answers", lambda: self.tried("docker", "version")[0] == 0)
         self.run("ip", "link", "add", "up0", "type", "veth", "peer", "name", "nowhere")
         for link in ("up0", "nowhere"):

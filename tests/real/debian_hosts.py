@@ -301,6 +301,7 @@ class Site:
         copy.write_bytes(package.read_bytes())
         script = f"""
             rm -rf /opt/swarmd; dpkg --extract /given/{copy.name} /opt/swarmd
+            ln -sfn /opt/swarmd/usr/lib/swarmd /usr/lib/swarmd
             ln -sf /opt/swarmd/usr/bin/swarmd /usr/local/bin
         """
         self.laptop.run("sh", "-ec", script)

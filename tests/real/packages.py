@@ -18,6 +18,19 @@ def released() -> Path:
     return _find(_ROOT / ".hosts/released/dist", ".hosts/released/built")
 
 
+def released_on_host() -> Path:
+    """The latest release's other kind of package, which a host has built for itself."""
+    return _find(_ROOT / ".hosts/released/on-host", ".hosts/released/built")
+
+
+def unpack(root: Path) -> Path:
+    """Unpack the newest package, with a command that works there.  Returns its /usr/lib/swarmd."""
+    subprocess.run(["dpkg-deb", "--extract", newest(), root], check=True)
+    command = root / "usr/lib/swarmd/swarmd"
+    command.write_text(command.read_text().replace("#!/", f"#!{root}/"))
+    return command.parent
+
+
 def _find(folder: Path, target: str) -> Path:
     own = subprocess.check_output(["dpkg", "--print-architecture"], text=True).strip()
     found = sorted(folder.glob(f"swarmd_*_{own}.deb"), key=lambda path: path.stat().st_mtime)

@@ -51,10 +51,19 @@ from tests.real.versions import (
     unpacked,
 )
 from tools.lab.lab import EngineOptions, Lab
-from tools.lab.swarmd import PACKAGE_VENV
 
 #: The Makefile builds the release's package from both, without git's history.
-_ARCHIVES = {SOURCE: ("swarmd",), "packaging.tar.xz": ("LICENSE", "packaging", "tools/package")}
+_ARCHIVES = {
+    SOURCE: ("swarmd",),
+    "packaging.tar.xz": (
+        "LICENSE",
+        "README.md",
+        "packaging",
+        "pyproject.toml",
+        "requirements.lock",
+        "tools/package",
+    ),
+}
 _ROOT = Path(__file__).parents[2]
 _ENGINE = Path(os.environ.get("SWARMD_TEST_ENGINE", _ROOT / ".engine")) / "bin"
 #: What is asked of the manager.
@@ -111,13 +120,10 @@ def _record_swarms(folder: Path, scratch: Path) -> None:
         _record_swarm_mode(package, scratch / "debian", folder / WITH_SWARM_MODE)
 
 
-def _build_package(folder: Path, source: Path) -> Path:
+def _build_package(folder: Path, output: Path) -> Path:
     """Return the .deb of the version that is recorded in `folder`."""
-    for name in _ARCHIVES:
-        unpacked(folder / name, source)
-    environment = os.environ | {"PYTHONPATH": str(source)}
-    subprocess.run(["tools/package", PACKAGE_VENV, "dist"], cwd=source, env=environment, check=True)
-    (package,) = source.glob("dist/*.deb")
+    subprocess.run([_ROOT / "tools/get-released", folder, sys.prefix, output], check=True)
+    (package,) = output.glob("dist/*.deb")
     return package
 
 

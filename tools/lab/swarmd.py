@@ -16,8 +16,8 @@ from tools.lab.processes import comes_up, end, find
 from tools.lab.shell import LabError
 from tools.lab.unix_http import answers, call
 
-#: It has Debian's Python.  Released versions run with that, because the first ones fail with others.
-PACKAGE_VENV = Path(__file__).resolve().parents[2] / ".venv-package"
+#: The latest release's Python and libraries.  All released versions run with these.
+RELEASED_VENV = Path(__file__).resolve().parents[2] / ".hosts/released/venv"
 _START_S = 60.0
 _END_S = 30.0
 _CALL_S = 30.0
@@ -73,7 +73,7 @@ class HostSwarmd:
         if self.source:
             variables["PYTHONPATH"] = str(self.source)
             # -P: without the present folder, in which there may be this version.
-            python = [str(PACKAGE_VENV / "bin/python"), "-P", "-m", "swarmd"]
+            python = [str(RELEASED_VENV / "bin/python"), "-P", "-m", "swarmd"]
         env = ["env", *(f"{name}={value}" for name, value in variables.items())]
         return [*(env if variables else []), *([str(self.binary)] if self.binary else python)]
 

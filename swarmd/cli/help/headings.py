@@ -13,7 +13,7 @@ COMMAND_HEADINGS: Mapping[str, Mapping[str, str]] = {
         "Swarm objects": "node service stack route volume secret config network task",
         "Monitoring": "doctor history console notify whatif",
         "Administration": "swarm user token registry rebalance backup restore recover",
-        "Setup": "daemon remote context front import completion version",
+        "Setup": "daemon remote context front import package completion version",
     },
     "node": {
         "Common commands": "add ls ps inspect logs update rm",

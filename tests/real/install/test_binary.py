@@ -3,9 +3,9 @@
 import asyncio
 import base64
 import contextlib
+import filecmp
 import json
 import re
-import shutil
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
@@ -15,27 +15,31 @@ import pytest
 
 from tests.browser import console
 from tests.real.alone import Alone
-from tests.real.packages import newest
+from tests.real.packages import newest, unpack
 from tests.real.receivers import mail_server, webhook
 from tests.unit.console.parts import Daemon, Page
 from tools.lab.lab import Lab
 
 pytestmark = [pytest.mark.real, pytest.mark.upgrade]
 
-#: Ubuntu 22.04's; Debian 12 and whatever came later have more.
-GLIBC = (2, 35)
-#: What the host brings: its C library, and those that the package depends on.
+#: RHEL 9's.  Ubuntu 22.04, Debian 12 and whatever came later have more.
+GLIBC = (2, 34)
+#: What the host brings: its C library, and what that depends on.
 HOSTS = {"libc.so.6", "libm.so.6", "libdl.so.2", "libpthread.so.0", "librt.so.1", "libutil.so.1"}
-HOSTS |= {"ld-linux-x86-64.so.2", "ld-linux-aarch64.so.1", "libexpat.so.1"}
-HOSTS |= {"libgcc_s.so.1", "libstdc++.so.6"}
+HOSTS |= {"ld-linux-x86-64.so.2", "ld-linux-aarch64.so.1", "libgcc_s.so.1"}
+#: Imports all of swarmd that a package can run, and what libraries load by name.
+IMPORT_ALL = """
+import importlib, pkgutil, apprise, dns.rdtypes, lexicon.client, swarmd, tldextract
+for module in pkgutil.walk_packages(swarmd.__path__, "swarmd."):
+    if module.name not in ("swarmd.packager.downloads", "swarmd.packager.runtime"):
+        importlib.import_module(module.name)
+"""
 
 
 @pytest.fixture(scope="module")
 def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """As the package has it in /usr/lib/swarmd."""
-    root = tmp_path_factory.mktemp("package")
-    subprocess.run(["dpkg-deb", "-x", newest(), root], check=True)
-    return root / "usr/lib/swarmd"
+    return unpack(tmp_path_factory.mktemp("package"))
 
 
 @pytest.fixture(scope="module")
@@ -44,9 +48,10 @@ def headers(folder: Path) -> dict[str, str]:
     found = {}
     for path in folder.rglob("*"):
         if path.is_file() and not path.is_symlink() and path.read_bytes()[:4] == b"\x7fELF":
-            command = ["objdump", "-p", path]
+            command = ["readelf", "--dynamic", path]
             done = subprocess.run(command, capture_output=True, text=True, check=True)
-            found[path.name] = done.stdout
+            versions = re.findall(rb"\0(GLIBC_[0-9.]+)(?=\0)", path.read_bytes())
+            found[path.name] = done.stdout + b" ".join(versions).decode()
     return found
 
 
@@ -64,9 +69,38 @@ def test_no_file_needs_a_later_c_library_than_the_oldest_supported_system_has(
     assert max(needed.values()) > (2, 2), "the versions were read"
 
 
-def test_every_library_is_inside_or_every_hosts(headers: dict[str, str]) -> None:
-    needed = {name for text in headers.values() for name in re.findall(r"NEEDED +(\S+)", text)}
-    assert needed - headers.keys() <= HOSTS
+def test_every_library_is_inside_or_every_hosts(folder: Path, headers: dict[str, str]) -> None:
+    needed = {name for text in headers.values() for name in re.findall(r"NEEDED.*\[(.*)\]", text)}
+    assert "libssl.so.3" in needed
+    assert needed - {path.name for path in folder.glob("lib/*")} <= HOSTS
+    searched = {path for text in headers.values() for path in re.findall(r"PATH.*\[(.*)\]", text)}
+    assert all(part.startswith("$ORIGIN") for path in searched for part in path.split(":"))
+
+
+def run_python(folder: Path, code: str, *args: str) -> str:
+    command = [folder / "bin/python", "-I", "-c", code, *args]
+    return subprocess.check_output(command, env={}, text=True)
+
+
+def test_it_has_all_that_it_imports_and_writes_no_bytecode(folder: Path) -> None:
+    before = set(folder.rglob("*"))
+    run_python(folder, IMPORT_ALL)
+    assert set(folder.rglob("*")) == before
+
+
+def test_it_has_the_hosts_roots_and_time_zones_and_reads_no_other_settings(folder: Path) -> None:
+    code = "import sys, zoneinfo, swarmd.linux.ca_roots as r; print(zoneinfo.TZPATH[0], r.read_roots().decode())"
+    zones, roots = run_python(folder, code).split(" ", 1)
+    assert zones == "/usr/share/zoneinfo"
+    assert next(Path("/etc/ssl/certs").glob("*.0")).read_text() in roots
+    assert b'OPENSSLDIR: "/usr/ssl"' in (folder / "lib/libcrypto.so.3").read_bytes()
+
+
+def test_its_command_makes_the_same_package_again(folder: Path, tmp_path: Path) -> None:
+    timestamp = int((folder / "bin/python").stat().st_mtime)
+    environment = {"SOURCE_DATE_EPOCH": str(timestamp), "HOME": str(tmp_path)}
+    subprocess.run([folder / "swarmd", "package"], cwd=tmp_path, env=environment, check=True)
+    assert filecmp.cmp(tmp_path / newest().name, newest(), shallow=False)
 
 
 def test_everybody_may_run_it_and_root_alone_may_change_it(folder: Path) -> None:
@@ -94,8 +128,7 @@ def test_its_restic_is_new_enough_and_restores_what_it_saved(folder: Path, tmp_p
 
 
 def test_it_has_the_licence_of_restic(folder: Path) -> None:
-    text = (folder.parents[1] / "share/doc/swarmd/copyright").read_text()
-    assert "License: BSD-2-clause" in text.partition("\n== restic\n")[2]
+    assert "License: BSD-2-clause" in (folder / "licenses/restic/copyright").read_text()
 
 
 def test_it_sends_mail_and_calls_webhooks(folder: Path) -> None:
@@ -106,10 +139,9 @@ def test_it_sends_mail_and_calls_webhooks(folder: Path) -> None:
     assert mail.titles() + hook.titles() == ["wéb"] * 3
 
 
-def test_another_text_of_pysyncobj_is_refused(folder: Path, tmp_path: Path) -> None:
-    changed = tmp_path / "swarmd"
-    shutil.copytree(folder, changed, symlinks=True)
-    text = changed / "_internal/pysyncobj/syncobj.py"
+def test_another_text_of_pysyncobj_is_refused(tmp_path: Path) -> None:
+    changed = unpack(tmp_path)
+    text = next(changed.rglob("pysyncobj/syncobj.py"))
     text.write_text(text.read_text().replace("raftMinTimeout", "raftMaxTimeout"))
     argv = [changed / "swarmd", "daemon", "--state-dir", tmp_path / "state"]
     done = subprocess.run(argv, capture_output=True, text=True, check=False)
@@ -130,7 +162,8 @@ def alone(lab: Lab, engine_bin: Path, folder: Path, tmp_path: Path) -> Iterator[
 def test_a_container_runs_on_while_the_daemon_is_restarted_from_the_binary(alone: Alone) -> None:
     alone.form()
     pid = alone.daemon.pid()
-    assert Path(f"/proc/{pid}/exe").resolve() == alone.daemon.binary
+    assert Path(f"/proc/{pid}/exe").resolve() == alone.daemon.binary.with_name("bin") / "python"
+    assert Path(f"/proc/{pid}/comm").read_text() == "swarmd\n"
     alone.daemon.end()
     alone.check()
     assert alone.daemon.pid() != pid

@@ -1,5 +1,6 @@
 """The shop on three hosts with Debian 13: from the released package through a month's maintenance."""
 
+import re
 import shutil
 import socket
 from concurrent.futures import ThreadPoolExecutor
@@ -9,7 +10,7 @@ import pytest
 from swarmd import __version__
 from tests.real import runbook
 from tests.real.debian_hosts import FLOATING_ADDRESS, boot_site
-from tests.real.packages import newest, released
+from tests.real.packages import newest, released, released_on_host
 from tests.real.shop import EXAMPLE
 from tests.real.shop_load import Load, Street, ask
 from tools.images import bases, oci
@@ -40,11 +41,14 @@ def prepare_laptop(site):
 
 
 def open_shop(site):
-    """With the released version."""
+    """With the released version, in both of its kinds of package."""
     package = site.install_command(released())
+    shutil.copy(released_on_host(), site.given / "on-host.deb")
+    add = ("node", "add", "--install-engine", "--package")
     with ThreadPoolExecutor(1) as meanwhile:
         prepared = meanwhile.submit(prepare_laptop, site)
-        site.swarmd("node", "add", "--install-engine", "--package", package, *site.logins)
+        site.swarmd(*add, "/given/on-host.deb", site.logins[0])
+        site.swarmd(*add, package, *site.logins)
         prepared.result()
     postgres = oci.archive(bases.postgres(), "postgres:17-alpine")
 
@@ -98,7 +102,12 @@ def read_ssh_greeting(office, host):
 def upgrade(site, load):
     tasks = ("docker", "ps", "--quiet", "--filter=label=com.docker.swarm.task")
     containers = [host.run(*tasks) for host in site.hosts]
-    said = site.swarmd("node", "upgrade", "--all", "--package", site.install_command(newest()))
+    site.install_command(newest())
+    said = site.swarmd("node", "upgrade", "--all")
+    for host in site.hosts:
+        assert not re.search(
+            r"_internal|3\.11|python3\n", host.run("ls", "/usr/lib/swarmd", "/usr/lib/swarmd/lib")
+        )
     assert said.count(f"runs swarmd {__version__}") == 3
     assert [host.run(*tasks) for host in site.hosts] == containers
     assert_no_order_failed(site, load)

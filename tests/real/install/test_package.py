@@ -91,7 +91,8 @@ def proxy_unit(host: Booted) -> str:
 
 def command_line(host: Booted) -> str:
     pid = host.run("systemctl", "show", "--property=MainPID", "--value", "swarmd").strip()
-    return host.run("cat", f"/proc/{pid}/cmdline").replace("\0", " ").strip()
+    words = host.run("cat", f"/proc/{pid}/cmdline").replace("\0", " ").strip()
+    return words.removeprefix("/usr/lib/swarmd/bin/python -I ")
 
 
 def test_an_installation_by_hand_is_taken_over_upgraded_and_removed_under_a_running_container(
@@ -552,7 +553,7 @@ def test_the_unit_can_confine_a_backup_a_restore_and_a_follower(node: Booted) ->
 
 
 def check_following(host: Booted) -> None:
-    """The frozen program imports most of `up` only inside the follower's sandbox."""
+    """The program imports most of `up` only inside the follower's sandbox."""
     web = {"image": SLEEP[0], "command": SLEEP[1:], "volumes": ["./page:/page:ro"]}
     project = json.dumps({"services": {"web": web | {"pull_policy": "never"}}})
     commit(host.given / "site", {"compose.yaml": project, "page": "text"})

@@ -4,6 +4,7 @@ import csv
 import os
 import shutil
 import subprocess
+import sys
 import tarfile
 import tempfile
 import zipfile
@@ -17,7 +18,6 @@ from tests.real.install.helpers.package import SLEEP, container, form_swarm, nod
 from tests.real.packages import newest
 from tests.tiers import ROOT
 from tools import components
-from tools.lab.swarmd import PACKAGE_VENV
 
 pytestmark = pytest.mark.real
 
@@ -50,8 +50,8 @@ def commit(checkout):
 
 def make_release(checkout, *variables):
     """Run the target on the packages that are in dist."""
-    command = ["make", "--old-file=package", "--old-file=package-arm64", "release"]
-    command += [f"PACKAGE_VENV={PACKAGE_VENV}", f"SIGNING_KEY={KEY}"]
+    command = ["make", "--old-file=release-packages", "releasable", "release"]
+    command += [f"VENV={sys.prefix}", f"SIGNING_KEY={KEY}"]
     command += [f"ARCHITECTURES={get_architecture()}"]
     return subprocess.run(
         [*command, *variables], cwd=checkout, capture_output=True, text=True, check=False
@@ -118,7 +118,7 @@ def next_release(checkout, unpacked, tmp_path):
         run("dpkg-deb", "-Znone", "--build", unpacked, clone / "dist")
         (clone / f"dist/swarmd-{NEXT_VERSION}-{arch}.tar.gz").touch()
         # The other architecture is only indexed, so it needs no code.
-        for pattern in ("*.py*", "*.so*", "restic"):
+        for pattern in ("*.py*", "*.so*", "restic", "python"):
             run("find", unpacked, "-type", "f", "-name", pattern, "-delete")
     result = make_release(clone, "ARCHITECTURES=amd64 arm64")
     assert result.returncode == 0, result.stderr
@@ -159,23 +159,23 @@ def test_each_kind_of_component_is_listed_with_its_version_and_licence(release):
     licences = {
         "click": "BSD-3-Clause",
         "pysyncobj": "MIT",
-        "libssl.so.3": "Apache-2.0",
+        "python": "Python-2.0",
+        "openssl": "Apache-2.0",
         "restic": "BSD-2-Clause",
         "@xterm/xterm": "MIT",
     }
     assert {name: rows[name]["licence"] for name in licences} == licences
     assert rows["click"]["version"] == metadata.version("click")
-    assert rows["libssl.so.3"]["version"].startswith("3.")
+    assert rows["openssl"]["version"].startswith("3.")
     assert all(row["version"][0].isdigit() for row in rows.values())
 
 
 def test_components_without_a_licence_are_refused(unpacked):
-    bundle = unpacked / "usr/lib/swarmd/_internal"
-    shutil.rmtree(next(bundle.glob("click-*.dist-info/licenses")))
-    (bundle / "swarmd/console/static/vendor/htm.LICENSE").unlink()
-    (bundle / "libnew.so.1").touch()
-    (bundle / "pytest").mkdir()
-    with pytest.raises(SystemExit, match=r"the licence of click, htm, libnew\.so\.1, pytest\."):
+    site = next(unpacked.glob("usr/lib/swarmd/lib/*/site-packages"))
+    shutil.rmtree(next(site.glob("click-*.dist-info/licenses")))
+    (site / "swarmd/console/static/vendor/htm.LICENSE").unlink()
+    shutil.rmtree(unpacked / "usr/lib/swarmd/licenses/openssl")
+    with pytest.raises(SystemExit, match=r"the licence of click, htm, openssl\."):
         components.main(unpacked)
 
 

@@ -1,18 +1,24 @@
-"""From a wheel to HTTPS and a backup, on hosts like a cloud's: sudo, 1:1 NAT and a limit on logins."""
+"""From a wheel and a git URL to HTTPS and a backup, on hosts like a cloud's.
+
+They have sudo, 1:1 NAT and a limit on logins, and reach no mirror.
+"""
 
 import contextlib
+import os
 import shutil
 import subprocess
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+import uv
 
 from swarmd import __version__
-from tests.real.booted import Booted
+from swarmd.lib.caches import get_cache_folder
 from tests.real.install.helpers.hosts import LINKS, Outside, boot_hosts
-from tests.real.install.helpers.package import install, later, write
-from tests.real.packages import newest
+from tests.real.install.helpers.package import write
+from tests.repository import commit
 
 pytestmark = pytest.mark.real
 
@@ -21,19 +27,13 @@ MIRRORS = CHECKOUT / ".mirrors"
 PUBLIC = ("198.51.100.1", "198.51.100.2")
 LOGINS = [f"ops@{address}" for address in PUBLIC]
 UPGRADE = ("node", "upgrade", "--allow-outage", "h1")
-#: A proxy is asked for whole URLs, which this server takes for paths.
 CLOUD_IMAGE = """
 ip link del up0
-dpkg --install /given/mirrors/sudo.deb
+dpkg --install /given/sudo.deb
 useradd --create-home --password '*' ops
 echo 'ops ALL=(ALL) NOPASSWD:ALL' >/etc/sudoers.d/ops
 echo "127.0.1.1 $(hostname)" >>/etc/hosts
-rm -rf /etc/xdg/pip /root/.config/pip /root/.pip /usr/local/bin/restic
-printf '[global]\\nno-index = yes\\nfind-links = /srv/pypi\\n' >/etc/pip.conf
-mkdir -p /srv/backups /srv/http:
-ln -s /given/mirrors /srv/http:/deb.debian.org
-systemd-run /usr/bin/python3 -m http.server --bind 127.0.0.1 --directory /srv 3142
-echo 'Acquire::http::Proxy::deb.debian.org "http://127.0.0.1:3142";' >/etc/apt/apt.conf.d/zz-mirror
+mkdir -p /srv/backups
 """
 #: The rules of `ufw limit ssh`.
 LIMIT_LOGINS = """
@@ -63,47 +63,46 @@ volumes: {data: }
 """
 
 
-@contextlib.contextmanager
-def boot_cloud(folder: Path, client: Path, count: int) -> Iterator[Outside]:
-    """The last host has the package of `make package`, and the others are bare."""
-    with boot_hosts(folder, count) as outside:
-        outside.python = str(client / "bin/python")
-        for host, public, link in zip(outside.hosts, PUBLIC, LINKS, strict=False):
-            shutil.copytree(MIRRORS, host.given / "mirrors")
-            host.run("sh", "-ec", CLOUD_IMAGE)
-            outside.own.run("sh", "-ec", NAT.format(public=public, private=f"{link}.2"))
-        shutil.copy(newest(), outside.hosts[-1].given / "swarmd.deb")
-        install(outside.hosts[-1])
-        yield outside
-
-
-@pytest.fixture(scope="module")
-def client(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """A virtual environment in which swarmd was installed from its wheel."""
+@pytest.fixture
+def variables(tmp_path: Path) -> dict[str, str]:
+    """Those of a user whose uv has a mirror of PyPI, and whose cache has Python and restic."""
     if not (MIRRORS / "fetched").exists():
         pytest.fail(f"nothing in {MIRRORS}: run `make .mirrors/fetched`")
-    folder = tmp_path_factory.mktemp("wheel")
-    script = """
-        /usr/bin/python3 -m venv client
-        client/bin/pip wheel --quiet --no-index --find-links "$1" --no-deps "$0"
-        client/bin/pip install --quiet --no-index --find-links "$1" --use-pep517 --no-compile *.whl
-    """
-    subprocess.run(["sh", "-ec", script, CHECKOUT, MIRRORS / "pypi"], cwd=folder, check=True)
-    return folder / "client"
+    shutil.copytree(get_cache_folder() / "archives", tmp_path / "cache/swarmd/archives")
+    (tmp_path / "uv.toml").write_text(f'no-index = true\nfind-links = ["{MIRRORS}/pypi"]\n')
+    return {
+        "UV_CONFIG_FILE": f"{tmp_path}/uv.toml",
+        "UV_TOOL_DIR": f"{tmp_path}/tools",
+        "UV_TOOL_BIN_DIR": f"{tmp_path}/bin",
+        "XDG_CACHE_HOME": f"{tmp_path}/cache",
+    }
 
 
-def connect_pypi(host: Booted) -> None:
-    host.run("ln", "-s", "/given/mirrors/pypi", "/srv/pypi")
+def run_uv(variables: dict[str, str], *args: str) -> None:
+    environment = variables | {"PATH": os.defpath, "UV_PYTHON": sys.executable}
+    subprocess.run([uv.find_uv_bin(), "--quiet", *args], cwd="/", env=environment, check=True)
+
+
+@contextlib.contextmanager
+def boot_cloud(folder: Path, variables: dict[str, str]) -> Iterator[Outside]:
+    with boot_hosts(folder, 2) as outside:
+        outside.program = (f"{variables['UV_TOOL_BIN_DIR']}/swarmd",)
+        outside.variables = variables
+        for host, public, link in zip(outside.hosts, PUBLIC, LINKS, strict=False):
+            shutil.copy(MIRRORS / "sudo.deb", host.given)
+            host.run("sh", "-ec", CLOUD_IMAGE)
+            outside.own.run("sh", "-ec", NAT.format(public=public, private=f"{link}.2"))
+        yield outside
 
 
 def add_hosts(outside: Outside) -> None:
     first, second = outside.hosts
-    connect_pypi(first)
     second.run("sh", "-ec", LIMIT_LOGINS)
     said = outside.swarmd("node", "add", *LOGINS)
     assert f"forms a new swarm, at {PUBLIC[0]}" in said
     assert f"joins ssh://{LOGINS[0]}, at {PUBLIC[1]}" in said
-    # The shared login may expire while the other host builds.
+    assert said.count("Building") == 1
+    # The shared login may expire during the build.
     assert second.run("journalctl").count("Accepted publickey for ops") in (3, 4)
     assert first.run("systemctl", "is-enabled", "swarmd") == "enabled\n"
 
@@ -133,40 +132,43 @@ def deploy_and_back_up(outside: Outside) -> None:
     assert first.run("find", "/srv/backups", "-path", "*/snapshots/*")
 
 
+def commit_next_version(folder: Path) -> str:
+    """Return the URL of a repository that has this checkout as version 99."""
+    for name in ("swarmd", "packaging"):
+        shutil.copytree(CHECKOUT / name, folder / name, ignore=shutil.ignore_patterns("*.pyc"))
+    for name in ("LICENSE", "README.md", "pyproject.toml", "requirements.lock"):
+        shutil.copy(CHECKOUT / name, folder)
+    module = (folder / "swarmd/__init__.py").read_text()
+    commit(folder, {"swarmd/__init__.py": module.replace(f'"{__version__}"', '"99.0.0"')})
+    return f"git+{folder.as_uri()}"
+
+
 @pytest.mark.timeout(900)
-def test_a_wheel_is_enough_for_https_and_backups(client: Path, tmp_path: Path) -> None:
-    with boot_cloud(tmp_path, client, 2) as outside:
+def test_a_wheel_is_enough_for_https_and_backups_and_a_git_url_for_an_upgrade(
+    variables: dict[str, str], tmp_path: Path
+) -> None:
+    run_uv(variables, "build", "--wheel", f"--out-dir={tmp_path}/dist", str(CHECKOUT))
+    run_uv(variables, "tool", "install", str(next(tmp_path.glob("dist/*.whl"))))
+    with boot_cloud(tmp_path, variables) as outside:
         add_hosts(outside)
         deploy_and_back_up(outside)
 
+        run_uv(variables, "tool", "install", "--reinstall", commit_next_version(tmp_path / "next"))
         first, second = outside.hosts
-        later(second, tmp_path)
         tasks = ("docker", "ps", "--quiet", "--filter=label=com.docker.swarm.task")
         containers = first.run(*tasks)
-        outside.swarmd(*UPGRADE, f"--package={second.given}/later.deb")
+        outside.variables = variables | {"UV_CONFIG_FILE": os.devnull, "UV_OFFLINE": "1"}
+        assert "name a mirror" in outside.swarmd(*UPGRADE, status=1)
+        assert __version__ in first.run("swarmd", "--version")
+
+        outside.variables = variables
+        assert "runs swarmd 99.0.0" in outside.swarmd(*UPGRADE)
         assert first.run(*tasks) == containers
         await_pages(outside)
-        assert not {"bin", "lib"} & set(first.run("ls", "/usr/lib/swarmd").split())
+        assert "99.0.0" in first.run("runuser", "-u", "ops", "--", "swarmd", "--version")
+        assert "has swarmd 99.0.0 already" in outside.swarmd(*UPGRADE)
+        assert len(list(tmp_path.glob("cache/swarmd/packages/*"))) == 1
 
-
-@pytest.mark.timeout(900)
-def test_a_newer_wheel_upgrades_the_package(client: Path, tmp_path: Path) -> None:
-    (site,) = client.glob("lib/*/site-packages")
-    for name in ("swarmd", "swarmd.files"):
-        shutil.copytree(site / name, tmp_path / name)  # the command's PYTHONPATH
-    module = tmp_path / "swarmd/__init__.py"
-    module.write_text(module.read_text().replace(f'"{__version__}"', '"99.0.0"'))
-    with boot_cloud(tmp_path, client, 1) as outside:
-        swarmd = outside.swarmd
-        (host,) = outside.hosts
-        swarmd("node", "add", "--subnet", f"{LINKS[0]}.0/24", LOGINS[0])
-        assert "Let this host reach PyPI" in swarmd(*UPGRADE, status=1)
-        assert __version__ in host.run("swarmd", "--version")
-
-        connect_pypi(host)
-        assert "runs swarmd 99.0.0" in swarmd(*UPGRADE)
-        assert "99.0.0" in host.run("runuser", "-u", "ops", "--", "swarmd", "--version")
-        assert "has swarmd 99.0.0 already" in swarmd(*UPGRADE)
-
-        host.run("apt-get", "purge", "--yes", "swarmd")
-        assert "swarmd" not in host.run("ls", "/usr/lib", "/var/cache")
+        second.run("apt-get", "purge", "--yes", "swarmd")
+        assert "swarmd" not in second.run("ls", "/usr/lib")
+        assert not [name for name in first.changed("swarmd-") if name.startswith("var/tmp")]

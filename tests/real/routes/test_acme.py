@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 from cryptography import x509
 
-from tests.real.packages import newest
+from tests.real.packages import unpack
 from tests.real.routed import OUTSIDE, Client, swarmd
 from tests.real.routes.knot import KEY, credentials, knot
 from tests.real.swarm import SLEEP, DockerError, RealSwarm
@@ -140,10 +140,10 @@ def test_one_order_serves_all_nodes_and_the_next_leader_renews_it(hosts: RealSwa
 
 @pytest.fixture
 def packaged(hosts: RealSwarm, tmp_path: Path):
-    """The daemons run from the package, which must bring what lexicon imports by name."""
-    subprocess.run(["dpkg-deb", "-x", newest(), tmp_path], check=True)
+    """The daemons run from the package, whose Python must have all that lexicon imports."""
+    program = unpack(tmp_path) / "swarmd"
     for daemon in hosts.daemons.values():
-        daemon.binary = tmp_path / "usr/lib/swarmd/swarmd"
+        daemon.binary = program
     yield
     for daemon in hosts.daemons.values():
         daemon.binary = None
@@ -177,7 +177,7 @@ def test_a_wildcard_comes_through_knot_and_the_next_leader_removes_the_records(
         zone_file = zones / "shop.test.zone"
         leader = swarm.leader(1)
         swarm.eventually("a record is added", lambda: "TXT" in zone_file.read_text())
-        assert Path(f"/proc/{swarm.daemons[leader].pid()}/exe").resolve().name == "swarmd"
+        assert Path(f"/proc/{swarm.daemons[leader].pid()}/exe").resolve().match("swarmd/bin/*")
         swarm.daemons[leader].end(signal.SIGKILL)
         other = leader % 3 + 1
         swarm.eventually("all are served", lambda: shown_names(swarm, other, *names) == names, 120)

@@ -4,10 +4,8 @@ All hosts are checked before any is changed, and a command can be run again afte
 `facts` surveys the hosts, `joining` and `turns` decide from the answers alone, and `add` and
 `rolling` act through `remote`.
 
-facts     surveys a host, and reads a package's version and architecture
-checkout  finds the packages that `make package` built, for commands without `--package`
-installed repacks the Debian package that this command came from, for commands without `--package`
-source    bundles this command's code, from which a host builds the package if none fits
+facts     surveys a host
+packages  chooses swarmd's packages, copies them to hosts, and installs them
 joining   decides which hosts can join, by which address, and which become managers
 _first_address  chooses the address of a host that forms a swarm alone
 _links          a host's network interfaces, and whether one certainly leads to other hosts

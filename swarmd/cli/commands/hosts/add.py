@@ -4,7 +4,7 @@ Each step first checks whether it is already done, so the command can run again 
 interruption.  The join token travels only in the bodies of API requests, inside ssh.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from ipaddress import IPv4Network, IPv6Network, ip_network
 from typing import Any
@@ -12,7 +12,7 @@ from typing import Any
 import click
 
 from swarmd.cli.command import Parsed, Session, command, repeated, switch
-from swarmd.cli.commands.hosts import finishing, joining, remote, tunnels, turns
+from swarmd.cli.commands.hosts import finishing, joining, packages, remote, tunnels, turns
 from swarmd.cli.commands.hosts._first_address import choose_first_address
 from swarmd.cli.commands.hosts.facts import Facts, Package, package_for
 from swarmd.cli.commands.hosts.tunnel_ends import End
@@ -29,6 +29,7 @@ from swarmd.model.networking.encryption import WAY_OUT
 from swarmd.model.node_steps import advise_promoting
 from swarmd.model.routing.routes import PROXY
 from swarmd.model.settings import ENCRYPT_DATA, WITNESS, read_encryption
+lazy from swarmd.cli.commands.swarm_mode.take_over import take_over
 
 _TIMEOUT_S = 120.0
 
@@ -41,7 +42,7 @@ def _parse_subnet(text: str) -> IPv4Network | IPv6Network:
 
 
 @command("add", "[USER@]HOST[:PORT]...", count=(1, None))
-@repeated("--package", text=remote.PACKAGE_HELP)
+@repeated("--package", text=packages.HELP)
 @switch("--install-engine", text="Install the distribution's docker.io where there is no engine")
 @click.option(
     "--subnet", type=Parsed("subnet", _parse_subnet), help="Join by addresses in this subnet"
@@ -69,11 +70,9 @@ def add(session: Session, args: list[str], /, **flags: Any) -> int:
     names = list(dict.fromkeys(arg.removeprefix("ssh://") for arg in args))
     swarm_labels = setting_labels("swarm", {"encrypt_data": flags["encrypt_data"]})
     if flags.get("take_over"):
-        from swarmd.cli.commands.swarm_mode.take_over import take_over  # noqa: PLC0415 - slow to import
-
         return take_over(session, names, flags, swarm_labels)
     manager = _find_current_manager(session, flags.get("new_swarm"))
-    hosts, packages = _check_hosts(names, manager, flags)
+    hosts, new_packages = _check_hosts(names, manager, flags)
     member_ids = _list_member_ids(manager, hosts)
     new_hosts = [host for host in hosts if host.node_id not in member_ids]
     founder = next((host for host in hosts if host.members), hosts[0])
@@ -108,8 +107,8 @@ def add(session: Session, args: list[str], /, **flags: Any) -> int:
     if flags["dry_run"]:
         click.echo(remote.UNCHANGED)
         return 0
-    for host in hosts:
-        _prepare(host, package_for(host, packages[host.name]) if host in new_hosts else None)
+    with packages.copied(new_packages) as install:
+        remote.run_on_each(lambda host: _prepare(host, install), hosts)
     for host in new_hosts:
         swarm_to_join = None if host == founder and not member_ids else swarm
         _form_or_join(
@@ -200,18 +199,21 @@ def _list_member_ids(manager: Client | None, hosts: Sequence[Facts]) -> Sequence
 
 def _check_hosts(
     names: Sequence[str], manager: Client | None, flags: Json
-) -> tuple[list[Facts], dict[str, list[Package]]]:
-    """Survey and check the hosts, and return them with the packages that each may get.
+) -> tuple[list[Facts], dict[str, Package]]:
+    """Survey and check the hosts, and return them with the package for each that needs one.
 
     Only `--package` replaces a swarmd that a host already has.  Raises SeveralError.
     """
     hosts, problems = remote.survey_all(names)
-    hosts_to_install = [host for host in hosts if flags["package"] or host.lacks_swarmd]
-    available_packages = remote.packages(flags["package"], hosts_to_install)
-    packages = {host.name: available_packages if host in hosts_to_install else [] for host in hosts}
+    available_packages = packages.choose(flags["package"])
     member_ids = _list_member_ids(manager, hosts)
     names_by_boot = dict[str, str]()
+    new_packages = {}
     for host in hosts:
+        offered = available_packages if flags["package"] or host.lacks_swarmd else []
+        package = package_for(host, offered)
+        if package and package.version != host.version and host.node_id not in member_ids:
+            new_packages[host.name] = package
         if (other := names_by_boot.setdefault(host.boot, host.name)) != host.name:
             problems.append(f"{other} and {host.name} are the same host: name it once.")
         problems.append(remote.forwarding_trouble(host.name))
@@ -219,13 +221,13 @@ def _check_hosts(
             joining.refusal(
                 host,
                 member_ids,
-                packages[host.name],
+                offered,
                 installs_engine=flags["install_engine"],
-                how_to_get=remote.explain_missing_package(host),
+                how_to_get=packages.explain_missing(host),
             )
         )
     remote.refuse(problems)
-    return hosts, packages
+    return hosts, new_packages
 
 
 def _manager_addresses(nodes: Sequence[Json]) -> list[str]:
@@ -270,13 +272,11 @@ def _choose_addresses(
     )
 
 
-def _prepare(host: Facts, package: Package | None) -> None:
+def _prepare(host: Facts, install_package: Callable[[str], None]) -> None:
     if not host.engine:
         remote.install_engine(host.name)
     remote.install_optional(host.name)
-    if package is not None and package.version != host.version:
-        remote.build(host.name, package)
-        remote.install(host.name, package)
+    install_package(host.name)
     remote.start(host.name)
     client = Client(remote.url(host.name))
     no_answer_text = f"swarmd does not answer on {host.name}: see `journalctl -u swarmd` there"

@@ -1,10 +1,10 @@
-"""Reads the facts about a host that `node add`, `upgrade` and `reboot` need, and .deb packages.
+"""Reads the facts about a host that `node add`, `upgrade` and `reboot` need.
 
 `SURVEY` is a shell script that runs on the host, and prints lines such as
 `swarmd.architecture=amd64`.  `facts_of` parses these lines.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from ipaddress import (
     IPv4Interface,
@@ -14,16 +14,11 @@ from ipaddress import (
     ip_interface,
     ip_network,
 )
+from pathlib import Path
 
 from swarmd.cli.commands.hosts._links import Link, parse_links
-from swarmd.errors import InvalidArgumentError
 
-ARCHITECTURES = ("amd64", "arm64")
 _OLDEST_FOR_PACKAGE = {"debian": 12, "ubuntu": 22}
-_OLDEST_FOR_BUILD = {"debian": 12, "ubuntu": 24}
-#: A .deb is an ar archive with three members: its version, its control files and its data.
-_AR_MAGIC = b"!<arch>\n"
-_AR_HEADER_BYTES = 60
 #: A route with a shorter prefix is not a real network.  VPNs add such routes to override the
 #: default route.
 _SHORTEST_PREFIX = 8
@@ -127,16 +122,10 @@ class Facts:
     @property
     def can_run_package(self) -> bool:
         """Whether its system is one that the package is for."""
-        return self.has_systemd and self._is_at_least(_OLDEST_FOR_PACKAGE)
-
-    @property
-    def can_build_package(self) -> bool:
-        """Whether its system has a Python that is new enough for swarmd."""
-        return self.architecture in ARCHITECTURES and self._is_at_least(_OLDEST_FOR_BUILD)
-
-    def _is_at_least(self, oldest: Mapping[str, int]) -> bool:
         system, _, release = self.system.partition(" ")  # Debian's testing has no number
-        return system in oldest and (not release or int(release.split(".")[0]) >= oldest[system])
+        if not self.has_systemd or system not in _OLDEST_FOR_PACKAGE:
+            return False
+        return not release or int(release.split(".")[0]) >= _OLDEST_FOR_PACKAGE[system]
 
     @property
     def lacks_swarmd(self) -> bool:
@@ -176,41 +165,14 @@ def facts_of(name: str, output: str) -> Facts:
 
 @dataclass(frozen=True)
 class Package:
-    """A .deb of swarmd, or with `is_source` the bundle from which a host builds one."""
+    """A .deb of swarmd."""
 
     version: str
     architecture: str
-    data: bytes = b""
-    is_source: bool = False
-
-
-def head_of(data: bytes) -> bytes:
-    """Return a .deb up to the start of its data member, or b"" if the file is not a complete .deb."""
-    # The offset of each member's header, and then the end.  Bytes 48 to 58 of a header hold the
-    # member's size, and members are padded to an even length.
-    offsets = [len(_AR_MAGIC)]
-    while (
-        len(offsets) < 4 and (size := data[offsets[-1] + 48 : offsets[-1] + 58].strip()).isdigit()
-    ):
-        offsets.append(offsets[-1] + _AR_HEADER_BYTES + int(size) + int(size) % 2)
-    is_complete = data.startswith(_AR_MAGIC) and len(offsets) == 4 and offsets[3] <= len(data)
-    return data[: offsets[2] + _AR_HEADER_BYTES] if is_complete else b""
-
-
-def package_of(file: str, data: bytes, control: str) -> Package:
-    """Build a `Package` from a .deb and its control fields.  Raises InvalidArgumentError."""
-    fields = dict(line.partition(": ")[::2] for line in control.splitlines())
-    if fields.get("Package") != "swarmd":
-        raise InvalidArgumentError(
-            f"{file} is not a complete package of swarmd: give the .deb of `make package`"
-        )
-    return Package(fields["Version"], fields["Architecture"], data)
+    #: None if this command builds it, which it does only when a host needs it.
+    file: Path | None = None
 
 
 def package_for(host: Facts, packages: Sequence[Package]) -> Package | None:
-    """Return the package for the host's architecture, or None.
-
-    A source bundle counts only if the host can build it.
-    """
-    usable = (package for package in packages if host.can_build_package or not package.is_source)
-    return next((package for package in usable if package.architecture == host.architecture), None)
+    """Return the package for the host's architecture, or None."""
+    return next((one for one in packages if one.architecture == host.architecture), None)

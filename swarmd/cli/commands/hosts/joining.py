@@ -10,7 +10,7 @@ from ipaddress import IPv4Network, IPv6Network, ip_address, ip_interface
 from swarmd.cli.commands._old_api import API_VARIABLE, is_old_version
 from swarmd.cli.commands.hosts._first_address import may_be_local
 from swarmd.cli.commands.hosts._links import is_wired
-from swarmd.cli.commands.hosts.facts import ARCHITECTURES, Facts, Package, package_for
+from swarmd.cli.commands.hosts.facts import Facts, Package, package_for
 from swarmd.client.http import Json
 from swarmd.client.nodes import refer_to_node
 from swarmd.errors import PreconditionError
@@ -24,6 +24,7 @@ from swarmd.model.node_steps import (
     advise_promoting,
     advise_readdressing,
 )
+from swarmd.packager.sources import ARCHITECTURES
 from swarmd.wire.errors import IS_REMOVED, LEAVE_SWARM_MODE
 
 #: This advice is only for a swarm of one node, because other nodes would have to join again.

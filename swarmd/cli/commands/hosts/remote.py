@@ -2,25 +2,19 @@
 
 import shlex
 import subprocess
-from collections.abc import Callable, Collection, Sequence
-from pathlib import Path
+from collections.abc import Callable, Collection, Iterable, Sequence
+from concurrent.futures import ThreadPoolExecutor
 
 import click
 
 from swarmd.cli.command import SeveralError
-from swarmd.cli.commands.hosts import checkout, installed, source
-from swarmd.cli.commands.hosts.facts import SURVEY, Facts, Package, facts_of, head_of, package_of
+from swarmd.cli.commands.hosts.facts import SURVEY, Facts, facts_of
 from swarmd.client import ssh
 from swarmd.client.polling import Deadline, pause, poll
 from swarmd.errors import ProgramError, SwarmError, UnavailableError
 from swarmd.lib.printable import one_line
 
 UNCHANGED = "Nothing was changed."
-PACKAGE_HELP = (
-    "swarmd's .deb on this machine, one for each architecture (default: the package that this "
-    "command was installed from, the last build in its checkout, or else this command's "
-    "version, built on each host)"
-)
 _NO_ROOT = "swarmd-no-root"
 _AS_ROOT = (
     'export PATH="$PATH:/usr/sbin:/sbin"; [ "$(id -u)" != 0 ] || exec sh -c "$0"; '
@@ -32,7 +26,7 @@ _AS_ROOT = (
 #: suspended, because the swarm may not be able to spare the host yet.
 #: The `case` in `get` counts `tries` down.  It repeats apt-get if tries are left (`[1-9]*`) and
 #: apt's output (`said`) reports a held lock.  Otherwise it prints that output, and fails.
-_APT = """set -e
+APT = """set -e
 export DEBIAN_FRONTEND=noninteractive NEEDRESTART_SUSPEND=1
 tries=60
 get() {
@@ -57,21 +51,6 @@ _ADD_OPTIONAL = """command -v apt-get >/dev/null || exit 0
 command -v {program} >/dev/null || add --no-install-recommends {package} ||
   echo swarmd-lacks-{package}
 """
-#: HAProxy is only recommended, and some clouds' images leave such packages out.
-_INSTALL = "add --reinstall --install-recommends"
-_PACKAGE = f"""folder=$(mktemp -d -p "${{TMPDIR:-/var/tmp}}")
-trap 'rm -rf "$folder"' EXIT; chmod 755 "$folder"
-cat >"$folder/swarmd.deb"; {_INSTALL} "$folder/swarmd.deb" """
-#: The build avoids /tmp, which may be mounted noexec.  Only the package is left here afterwards.
-_BUILD_FOLDER = "/var/cache/swarmd-build"
-#: The build of an interrupted command goes on, so the next one waits for it.
-_BUILD_LOCK = "/run/swarmd-build.lock"
-_BUILD = f"""umask 077; exec 9>{_BUILD_LOCK}; flock 9
-umask 022; rm -rf {_BUILD_FOLDER}; mkdir -p {_BUILD_FOLDER}/work; cd {_BUILD_FOLDER}/work
-trap 'rm -rf {_BUILD_FOLDER}/work' EXIT; tar -xzmf -
-add --no-install-recommends --no-upgrade python3-venv ca-certificates debian-archive-keyring
-sh {source.BUILD_SCRIPT} {{version}}; mv swarmd.deb .."""
-_BUILT_PACKAGE = f"trap 'rm -rf {_BUILD_FOLDER}' EXIT; {_INSTALL} {_BUILD_FOLDER}/swarmd.deb"
 _START = "set -e; systemctl start swarmd 2>&1 || [ -S /run/swarmd.sock ]\n"
 #: Adds the ssh user to the group docker, because sshd opens swarmd's socket as that user.
 _ADMIT = """[ "${SUDO_USER:-root}" = root ] || id -nG "$SUDO_USER" | grep -qw docker ||
@@ -87,6 +66,9 @@ _REMEDIES = {
     "Permission denied": "it refuses your key: run `ssh-copy-id {}`",
 }
 _SSH_FAILED = 255
+#: How many hosts are worked on at once.  This must exceed the number of managers, because in a
+#: take-over they have to stop within a heartbeat of each other.
+_MAX_PARALLEL_HOSTS = 64
 _POLL_INTERVAL_S = 0.5
 #: `ufw limit ssh` rejects the sixth connection in 30 seconds, and counts the rejected ones too.
 _LOGIN_INTERVAL_S = 10.0
@@ -134,6 +116,19 @@ def run(name: str, script: str, data: bytes = b"") -> str:
     return output
 
 
+def run_on_each[T, R](action: Callable[[T], R], items: Iterable[T]) -> list[R]:
+    """Call `action` on all items in parallel, and return the results once all calls have ended.
+
+    Raises SeveralError with a line for each distinct failure.
+    """
+    with ThreadPoolExecutor(_MAX_PARALLEL_HOSTS) as threads:
+        futures = [threads.submit(action, item) for item in items]
+    errors = [error for future in futures if (error := future.exception())]
+    if errors and all(isinstance(error, SwarmError | OSError) for error in errors):
+        raise SeveralError(list(dict.fromkeys(map(str, errors))))
+    return [future.result() for future in futures]
+
+
 def survey(name: str) -> Facts:
     """Ask a host about itself."""
     return facts_of(name, run(name, SURVEY))
@@ -165,43 +160,6 @@ def reached(name: str, addresses: Collection[str]) -> list[str]:
     return run(name, _PROBE_ADDRESSES.format(shlex.join(addresses))).split() if addresses else []
 
 
-def packages(files: Sequence[str], hosts: Sequence[Facts]) -> list[Package]:
-    """Return the packages in `files`, or by default this command's own.
-
-    A host's dpkg reads their fields, because this machine may have no dpkg.
-
-    Without `files`, each architecture that has no package gets this command's source.
-    """
-    available_packages = []
-    dpkg_host = next((host for host in hosts if host.architecture), None)
-    if dpkg_host is not None:
-        for file, data in _read_package_files(files):
-            control = run(dpkg_host.name, "dpkg-deb --field /dev/stdin || true", head_of(data))
-            available_packages.append(package_of(file, data, control))
-            say(f"Package: {file}")
-    if not files and source.is_available():
-        missing_architectures = {host.architecture for host in hosts if host.can_build_package}
-        missing_architectures -= {package.architecture for package in available_packages}
-        for architecture in sorted(missing_architectures):
-            available_packages.append(source.make_package(architecture))
-            say(f"Package: this command's version, which each {architecture} host builds")
-    return available_packages
-
-
-def explain_missing_package(host: Facts) -> str:
-    """Say how to get a package to a host for which `packages` has none."""
-    remedy = checkout.remedy(host.architecture)
-    if host.can_build_package:
-        return remedy
-    return f"{remedy}. Only Debian 12, Ubuntu 24.04 and newer build it themselves"
-
-
-def _read_package_files(files: Sequence[str]) -> list[tuple[str, bytes]]:
-    if not files and installed.is_package():
-        return [("the one that is installed on this machine", installed.package())]
-    return [(file, Path(file).read_bytes()) for file in files or checkout.packages()]
-
-
 def forwarding_trouble(name: str) -> str:
     """Return why ssh cannot forward swarmd's socket from the host, or "" if it can."""
     if ssh.forwards_sockets(url(name)):
@@ -213,16 +171,10 @@ def forwarding_trouble(name: str) -> str:
     )
 
 
-def is_older(package: Package, host: Facts) -> bool:
-    """Whether the host has a later version.  Its dpkg compares them, as it would to install."""
-    compare = shlex.join(("dpkg", "--compare-versions", package.version, "lt", host.version))
-    return "swarmd-older" in run(host.name, f"if {compare}; then echo swarmd-older; fi")
-
-
 def install_engine(name: str) -> None:
     """Install the distribution's engine if there is none, and start it."""
     say(f"{name}: installing the engine")
-    run(name, _APT + _ENGINE)
+    run(name, APT + _ENGINE)
 
 
 def install_optional(name: str) -> None:
@@ -231,26 +183,10 @@ def install_optional(name: str) -> None:
         _ADD_OPTIONAL.format(program=program, package=package)
         for package, (program, _) in _OPTIONAL.items()
     )
-    output = run(name, _APT + "".join(steps)).split()
+    output = run(name, APT + "".join(steps)).split()
     for package, (_, feature) in _OPTIONAL.items():
         if f"swarmd-lacks-{package}" in output:
             say(f"{name}: apt cannot install {package}: install it there before you use {feature}")
-
-
-def build(name: str, package: Package) -> None:
-    """Have the host build the package for `install`, if it is a source.  swarmd keeps running."""
-    if package.is_source:
-        say(f"{name}: downloading libraries and restic, and building the package")
-        run(name, _APT + _BUILD.format(version=shlex.quote(package.version)), package.data)
-
-
-def install(name: str, package: Package) -> None:
-    """Install the package, or what `build` has made of it.  That restarts swarmd."""
-    say(f"{name}: installing swarmd {package.version}")
-    if package.is_source:
-        run(name, _APT + _BUILT_PACKAGE)
-    else:
-        run(name, _APT + _PACKAGE, package.data)
 
 
 def start(name: str) -> None:

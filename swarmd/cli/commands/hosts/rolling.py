@@ -13,7 +13,7 @@ from typing import Any
 import click
 
 from swarmd.cli.command import Session, command, repeated, switch
-from swarmd.cli.commands.hosts import remote, tunnels, turns
+from swarmd.cli.commands.hosts import packages, remote, tunnels, turns
 from swarmd.cli.commands.hosts.facts import Facts, Package, package_for
 from swarmd.cli.commands.hosts.tunnel_ends import End, Pair
 from swarmd.cli.commands.swarm.encryption import describe_plain_traffic
@@ -54,7 +54,7 @@ def _add_rolling_flags(function: Callable[..., Any]) -> Callable[..., Any]:
 
 
 @command("upgrade", "[NODE...]", count=(0, None))
-@repeated("--package", text=remote.PACKAGE_HELP)
+@repeated("--package", text=packages.HELP)
 @_add_rolling_flags
 def upgrade(session: Session, args: list[str], /, **flags: Any) -> None:
     """Install another version of swarmd on nodes by ssh, one after the other.
@@ -64,22 +64,22 @@ def upgrade(session: Session, args: list[str], /, **flags: Any) -> None:
     # The daemon may be too old for other commands, and on its way up to 0.6.0.
     fleet = _Fleet(session, args, flags, UncheckedClient)
     hosts = fleet.hosts()
-    packages = remote.packages(flags["package"], [host for _, host in hosts])
-    is_on_way_up = bool(packages) and all(map(_is_oldest_release, packages))
+    available_packages = packages.choose(flags["package"])
+    is_on_way_up = all(map(_is_oldest_release, available_packages))
     remote.refuse([] if is_on_way_up else [fleet.describe_unsupported_nodes()])
     pending_upgrades = []
     problems = []
     for node, host in hosts:
         if not host.architecture:
             problems.append(f"{host.name} has no dpkg: upgrade it by hand, and name the others.")
-        elif (package := package_for(host, packages)) is None:
-            remedy = remote.explain_missing_package(host)
+        elif (package := package_for(host, available_packages)) is None:
+            remedy = packages.explain_missing(host)
             problems.append(f"{host.name} needs the new version's package: {remedy}.")
         elif package.version == host.version:
             with _stopping_at(host):  # An earlier run may have ended before the node was back.
                 fleet.wait_for_node(node, host)
             remote.say(f"{host.name}: has swarmd {host.version} already")
-        elif remote.is_older(package, host):
+        elif packages.is_older(package, host):
             problems.append(
                 f"{host.name} has swarmd {host.version}, and the package is the older "
                 f"{package.version}: give a newer one, or see 'Going back' in docs/reference/upgrading.md."
@@ -91,20 +91,25 @@ def upgrade(session: Session, args: list[str], /, **flags: Any) -> None:
     if pending_upgrades:
         problems += fleet.check_tunnels(pairs)
     remote.refuse(problems)
-    for node, host, package in pending_upgrades:
-        if flags["dry_run"]:
+    if flags["dry_run"]:
+        for _, host, package in pending_upgrades:
             remote.say(f"{host.name}: would get swarmd {package.version}")
-            continue
-        with _stopping_at(host):
-            remote.install_optional(host.name)
-            remote.build(host.name, package)
-            fleet.wait_to_spare(node)
-            remote.install(host.name, package)
-            fleet.wait_for_node(node, host)
-            fleet.wait_for_services()
-        remote.say(f"{host.name}: runs swarmd {package.version}")
-    if pairs and not flags["dry_run"]:
+        return
+    _install_in_turn(fleet, pending_upgrades)
+    if pairs:
         fleet.wait_for_encryption()
+
+
+def _install_in_turn(fleet: _Fleet, upgrades: Sequence[tuple[Json, Facts, Package]]) -> None:
+    with packages.copied({host.name: package for _, host, package in upgrades}) as install:
+        for node, host, package in upgrades:
+            with _stopping_at(host):
+                remote.install_optional(host.name)
+                fleet.wait_to_spare(node)
+                install(host.name)
+                fleet.wait_for_node(node, host)
+                fleet.wait_for_services()
+            remote.say(f"{host.name}: runs swarmd {package.version}")
 
 
 def _is_oldest_release(package: Package) -> bool:

@@ -7,6 +7,7 @@ of the stage that the move has reached.
 
 from swarmd.cli.command import SeveralError
 from swarmd.cli.commands.hosts import remote
+from swarmd.cli.commands.hosts.remote import run_on_each
 from swarmd.cli.commands.hosts.turns import name_of
 from swarmd.cli.commands.swarm_mode import _scripts, _secrets
 from swarmd.cli.commands.swarm_mode._engines import connect_engine
@@ -15,7 +16,6 @@ from swarmd.cli.commands.swarm_mode._record import FormerNode, Stage
 from swarmd.cli.commands.swarm_mode._site import (
     TASKS_TIMEOUT_S,
     Site,
-    run_on_each,
     set_availability,
     wait,
 )

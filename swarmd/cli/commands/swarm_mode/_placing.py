@@ -10,11 +10,11 @@ from collections import Counter
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 
 from swarmd.cli.commands.hosts import remote
+from swarmd.cli.commands.hosts.remote import run_on_each
 from swarmd.cli.commands.swarm_mode._engines import connect_engine
 from swarmd.cli.commands.swarm_mode._record import NOWHERE, Placement
 from swarmd.cli.commands.swarm_mode._site import (
     Site,
-    run_on_each,
     set_availability,
     wait,
 )

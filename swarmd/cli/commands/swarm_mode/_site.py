@@ -8,15 +8,14 @@ import contextlib
 import sys
 import time
 from collections.abc import Callable, Iterable, Sequence
-from concurrent.futures import ThreadPoolExecutor
-from typing import Any, TypeVar
+from typing import Any
 
 import click
 import msgspec
 
-from swarmd.cli.command import SeveralError
 from swarmd.cli.commands._replacing import can_ask
 from swarmd.cli.commands.hosts import remote
+from swarmd.cli.commands.hosts.remote import run_on_each
 from swarmd.cli.commands.swarm_mode import _scripts
 from swarmd.cli.commands.swarm_mode._engines import read_answers
 from swarmd.cli.commands.swarm_mode._record import (
@@ -30,10 +29,7 @@ from swarmd.cli.commands.swarm_mode._record import (
 from swarmd.client.http import Client, Json, filters
 from swarmd.client.nodes import update_node
 from swarmd.client.polling import poll, retry
-from swarmd.errors import PreconditionError, SwarmError, UnavailableError
-
-_T = TypeVar("_T")
-_R = TypeVar("_R")
+from swarmd.errors import PreconditionError, UnavailableError
 
 #: How long tasks may take to stop, or to start and become healthy.
 TASKS_TIMEOUT_S = 600.0
@@ -43,24 +39,8 @@ _SETTLING_S = 5.0
 #: The wait for settled tasks is limited, because a service that has always crashed never settles.
 _SETTLING_TIMEOUT_S = 60.0
 _NOTICE_AFTER_S = 30.0
-#: How many hosts are worked on at once.  This must exceed the number of managers, because they have
-#: to stop within a heartbeat of each other.
-_MAX_PARALLEL_HOSTS = 64
 _POLL_INTERVAL_S = 0.2
 _TASKS_INTERVAL_S = 1.0
-
-
-def run_on_each(action: Callable[[_T], _R], items: Iterable[_T]) -> list[_R]:
-    """Call `action` on all items in parallel, and return the results once all calls have ended.
-
-    Raises SwarmError with a line for each distinct failure.
-    """
-    with ThreadPoolExecutor(_MAX_PARALLEL_HOSTS) as threads:
-        futures = [threads.submit(action, item) for item in items]
-    errors = [error for future in futures if (error := future.exception())]
-    if errors and all(isinstance(error, SwarmError | OSError) for error in errors):
-        raise SeveralError(list(dict.fromkeys(map(str, errors))))
-    return [future.result() for future in futures]
 
 
 def wait(

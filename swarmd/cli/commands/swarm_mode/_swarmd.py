@@ -11,6 +11,7 @@ import msgspec
 from msgspec.structs import replace
 
 from swarmd.cli.commands.hosts import remote
+from swarmd.cli.commands.hosts.remote import run_on_each
 from swarmd.cli.commands.hosts.turns import is_well, name_of
 from swarmd.cli.commands.swarm_mode import _scripts
 from swarmd.cli.commands.swarm_mode._back_plan import take_fingerprints
@@ -21,7 +22,6 @@ from swarmd.cli.commands.swarm_mode._refusals import DockerHost
 from swarmd.cli.commands.swarm_mode._site import (
     TASKS_TIMEOUT_S,
     Site,
-    run_on_each,
     set_availability,
     wait,
 )

@@ -14,6 +14,7 @@ import msgspec
 
 from swarmd.cli.command import Session, SeveralError, command, switch
 from swarmd.cli.commands.hosts import remote
+from swarmd.cli.commands.hosts.remote import run_on_each
 from swarmd.cli.commands.swarm_mode import _addressing, _docker, _swarmd
 from swarmd.cli.commands.swarm_mode._back_plan import BackPlan, check_host, check_nodes, plan_back
 from swarmd.cli.commands.swarm_mode._engines import connect_engine, read_host
@@ -23,7 +24,6 @@ from swarmd.cli.commands.swarm_mode._site import (
     ask_for_key,
     confirm,
     read_newest_record,
-    run_on_each,
     wait,
 )
 from swarmd.client import named_swarms, remembered

@@ -6,7 +6,7 @@ fails before swarmd has started any task, Docker's swarm is brought back.
 """
 
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
@@ -15,8 +15,9 @@ import msgspec
 
 import swarmd
 from swarmd.cli.command import Session, SeveralError
-from swarmd.cli.commands.hosts import finishing, joining, remote, tunnels
+from swarmd.cli.commands.hosts import finishing, joining, packages, remote, tunnels
 from swarmd.cli.commands.hosts.facts import Facts, Package, package_for
+from swarmd.cli.commands.hosts.remote import run_on_each
 from swarmd.cli.commands.hosts.tunnel_ends import check_end
 from swarmd.cli.commands.swarm_mode import (
     _addressing,
@@ -36,7 +37,6 @@ from swarmd.cli.commands.swarm_mode._site import (
     ask_for_key,
     confirm,
     read_newest_record,
-    run_on_each,
 )
 from swarmd.cli.commands.swarm_mode._slots import Lists
 from swarmd.client import named_swarms
@@ -97,7 +97,7 @@ def take_over(
         hand_back.return_to_docker(site)
         facts, problems = remote.survey_all(logins)
         remote.refuse(problems)
-    packages = _choose_packages(facts, flags["package"])
+    new_packages = _choose_packages(facts, flags["package"])
     survey = _survey(logins, swarm_labels)
     _addressing.check_name(name, survey.plan.record.swarm_id)
     remote.refuse([*_check_ports(survey), *_check_tunnels(survey)])
@@ -111,8 +111,8 @@ def take_over(
     if digest_key(unlock_key) != survey.key_digest:
         unlock_key = ask_for_key(survey.key_digest)
     confirm("Move the swarm?", is_given=flags["yes"])
-    for host in facts:
-        _install(host, packages[host.name])
+    with packages.copied(new_packages) as install:
+        run_on_each(lambda host: _install(host, install), facts)
     record = msgspec.structs.replace(survey.plan.record, key_digest=survey.key_digest)
     site = Site(record, unlock_key)
     _addressing.remember(record, name)
@@ -130,13 +130,13 @@ def _check_resumption(record: Record, logins: Sequence[str], name: str) -> None:
     _addressing.check_name(name, record.swarm_id)
 
 
-def _choose_packages(hosts: Sequence[Facts], files: Sequence[str]) -> dict[str, Package | None]:
-    """Return the package to install on each host, or None where it has this command's version.
+def _choose_packages(hosts: Sequence[Facts], files: Sequence[str]) -> dict[str, Package]:
+    """Return the package for each host that lacks this command's version.
 
     The versions must match, because the plan is rehearsed with this command's code.
     """
     hosts_to_install = [host for host in hosts if files or not _is_own_version(host.version)]
-    available_packages = remote.packages(files, hosts_to_install)
+    available_packages = packages.choose(files)
     problems = [
         f"The package has version {package.version}: give one of this command's {swarmd.__version__}."
         for package in available_packages
@@ -150,7 +150,7 @@ def _choose_packages(hosts: Sequence[Facts], files: Sequence[str]) -> dict[str, 
         future_host = host if host.snap_root else replace(host, engine=host.engine and "inactive")
         if host in hosts_to_install:
             future_host = replace(future_host, version="")
-        how_to_get = remote.explain_missing_package(host)
+        how_to_get = packages.explain_missing(host)
         problems.append(remote.forwarding_trouble(host.name))
         problems.append(
             joining.refusal(future_host, (), offered, installs_engine=False, how_to_get=how_to_get)
@@ -159,8 +159,9 @@ def _choose_packages(hosts: Sequence[Facts], files: Sequence[str]) -> dict[str, 
         )
     remote.refuse(problems)
     return {
-        host.name: package_for(host, available_packages) if host in hosts_to_install else None
-        for host in hosts
+        host.name: package
+        for host in hosts_to_install
+        if (package := package_for(host, available_packages)) and package.version != host.version
     }
 
 
@@ -226,12 +227,10 @@ def _check_tunnels(survey: _Survey) -> list[str]:
     return [*problems, f"{need}."] if problems else []
 
 
-def _install(host: Facts, package: Package | None) -> None:
+def _install(host: Facts, install_package: Callable[[str], None]) -> None:
     """Install swarmd but leave it disabled, because it cannot run until Docker's swarm is set aside."""
     remote.install_optional(host.name)
-    if package is not None and package.version != host.version:
-        remote.build(host.name, package)
-        remote.install(host.name, package)
+    install_package(host.name)
     remote.run(host.name, _scripts.DISABLE_SWARMD)
     remote.admit_user(host.name)
 

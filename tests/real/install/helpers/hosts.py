@@ -32,8 +32,9 @@ class Outside:
         self.hosts = hosts
         self._switch = switch
         self._folder = folder
-        #: the Python whose swarmd is the command
-        self.python = sys.executable
+        #: the command, and its further variables
+        self.program = (sys.executable, "-m", "swarmd")
+        self.variables: dict[str, str] = {}
         #: where commands run
         self.project = folder / "shop"
         self.project.mkdir()
@@ -71,12 +72,13 @@ class Outside:
         hide = 'mount -t tmpfs tmpfs /run; mount -t tmpfs tmpfs /var/lib; exec "$@"'
         enter = (*self._enter, "unshare", "--mount", "sh", "-ec", hide, "sh")
         with subprocess.Popen(
-            [*enter, self.python, "-m", "swarmd", *args],
+            [*enter, *self.program, *args],
             cwd=self.project,
             env={
                 "PATH": f"{self._folder}:{os.defpath}",
                 "DOCKER_HOST": f"unix:///proc/{self.own.init()}/root/run/docker.sock",
                 **dict.fromkeys(("HOME", "XDG_CONFIG_HOME", "PYTHONPATH"), str(self._folder)),
+                **self.variables,
             },
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,

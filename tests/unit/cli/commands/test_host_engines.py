@@ -1,6 +1,5 @@
 """What `node add` says about a host's engine."""
 
-import os
 import re
 import subprocess
 from dataclasses import replace
@@ -79,7 +78,6 @@ def test_a_node_that_has_the_snap_stays_one() -> None:
 
 
 def test_a_take_over_advises_no_steps_that_would_leave_dockers_swarm_behind(monkeypatch) -> None:
-    monkeypatch.setattr(remote, "packages", lambda *_: [])
     monkeypatch.setattr(remote, "forwarding_trouble", lambda _: "")
     with pytest.raises(SwarmError, match="First replace this node") as refusal:
         take_over._choose_packages([replace(BARE, snap_root=SNAP_ROOT, engine="active")], [])
@@ -118,22 +116,3 @@ def test_an_old_engine_that_a_host_has_is_named(
     monkeypatch.setattr(take_over, "_check_tunnels", lambda _: ())
     ran = cli("node", "add", *flags, "--dry-run", "h")
     assert (ran.code, f"DOCKER_API_VERSION={api}" in ran.out) == (0, is_warned)
-
-
-@pytest.mark.parametrize("is_set", [True, False])
-def test_a_package_waits_in_the_hosts_tmpdir(tmp_path: Path, is_set: bool) -> None:
-    chosen = tmp_path / "large disk"
-    chosen.mkdir()
-    script = 'add() { echo "$3"; cat "$3"; }\n' + remote._PACKAGE
-    environment = {"PATH": os.defpath, "TMPDIR": str(chosen) if is_set else ""}
-    done = subprocess.run(
-        ["sh", "-c", script],
-        input="deb",
-        env=environment,
-        capture_output=True,
-        text=True,
-        check=True,
-    )
-    file, content = done.stdout.splitlines()
-    assert (Path(file).parents[1], content) == (chosen if is_set else Path("/var/tmp"), "deb")
-    assert not Path(file).parent.exists()

@@ -1,11 +1,12 @@
 """`node add`, `node upgrade` and a take-over refuse hosts that would have to encrypt, and cannot."""
 
+import contextlib
 from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
 
-from swarmd.cli.commands.hosts import add, remote, rolling, tunnel_ends, tunnels
+from swarmd.cli.commands.hosts import add, packages, remote, rolling, tunnel_ends, tunnels
 from swarmd.cli.commands.hosts.facts import Package
 from swarmd.cli.commands.hosts.tunnel_ends import End
 from swarmd.cli.commands.swarm_mode import take_over
@@ -182,10 +183,10 @@ def installed(monkeypatch) -> list[str]:
         return [replace(BARE, name=name, node_id=name, version="0.6.0") for name in logins], []
 
     monkeypatch.setattr(remote, "survey_all", survey_all)
-    monkeypatch.setattr(remote, "packages", lambda *_: [Package("0.7.0", "amd64")])
-    monkeypatch.setattr(remote, "is_older", lambda *_: False)
+    monkeypatch.setattr(packages, "choose", lambda *_: [Package("0.7.0", "amd64")])
+    monkeypatch.setattr(packages, "is_older", lambda *_: False)
     monkeypatch.setattr(remote, "install_optional", lambda _: None)
-    monkeypatch.setattr(remote, "install", lambda name, _: names.append(name))
+    monkeypatch.setattr(packages, "copied", lambda _: contextlib.nullcontext(names.append))
     monkeypatch.setattr(rolling._Fleet, "wait_for_node", lambda *_: None)
     return names
 
@@ -260,7 +261,7 @@ def test_a_swarm_before_0_6_gets_only_that_version(cli, installed, monkeypatch, 
     assert WAY_UP in cli("node", "upgrade", "--all").err
     assert installed == []
 
-    monkeypatch.setattr(remote, "packages", lambda *_: [Package("0.6.1", "amd64")])
+    monkeypatch.setattr(packages, "choose", lambda *_: [Package("0.6.1", "amd64")])
     assert (cli("node", "upgrade", "--all").code, installed) == (0, list(PUBLIC))
 
 

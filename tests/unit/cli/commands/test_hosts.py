@@ -1,6 +1,5 @@
 """What `node add`, `upgrade` and `reboot` decide, and what a machine without a daemon needs."""
 
-import json
 import os
 import shutil
 import subprocess
@@ -13,14 +12,16 @@ from typing import Any
 
 import pytest
 
-from swarmd.cli.commands.hosts import checkout, installed, joining, remote, turns
-from swarmd.cli.commands.hosts.facts import Facts, Package, facts_of, head_of
+from swarmd.cli.commands.hosts import joining, remote, turns
+from swarmd.cli.commands.hosts.facts import Facts, Package, facts_of
 from swarmd.cli.commands.hosts.finishing import _has_problem
+from swarmd.cli.commands.hosts.packages import explain_missing
+from swarmd.cli.commands.hosts.packages import is_older as is_older_package
 from swarmd.cli.main import run
 from swarmd.client import remembered
 from swarmd.client.http import Json
 from swarmd.client.operations import OPERATIONS
-from swarmd.errors import PreconditionError, ProgramError
+from swarmd.errors import PreconditionError
 from swarmd.model.names import LEFT_MESSAGE
 from swarmd.wire.errors import HAS_EXPIRED, IS_REMOVED
 from tests.unit.cli.commands.helpers.hosts import BARE
@@ -90,7 +91,7 @@ def test_a_host_is_refused_with_the_remedy(
     differs: dict[str, Any], packages: list[Package], words: str
 ) -> None:
     host = replace(BARE, **differs)
-    remedy = checkout.remedy(host.architecture)
+    remedy = explain_missing(host)
     said = joining.refusal(host, ["ours"], packages, installs_engine=False, how_to_get=remedy)
     assert words in said if words else not said
 
@@ -104,94 +105,6 @@ def test_a_host_of_a_docker_swarm_is_told_of_the_take_over_before_leaving() -> N
 def test_a_host_without_an_engine_is_taken_if_it_may_get_one() -> None:
     host = replace(BARE, has_docker=False, engine="")
     assert not joining.refusal(host, [], DEB, installs_engine=True, how_to_get="")
-
-
-def installed_from(url: str, site: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    (site / "swarmd-1.dist-info").mkdir()
-    (site / "swarmd-1.dist-info/METADATA").write_text("Name: swarmd\nVersion: 1\n")
-    (site / "swarmd-1.dist-info/direct_url.json").write_text(json.dumps({"url": url}))
-    monkeypatch.syspath_prepend(site)
-
-
-def test_the_last_build_of_the_commands_checkout_is_the_package(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    source = tmp_path / "my swarmd"
-    for name in ("tools", "dist"):
-        (source / name).mkdir(parents=True)
-    (source / "tools/package").touch()
-    installed_from(source.as_uri(), tmp_path, monkeypatch)
-    assert checkout.packages() == []
-    assert f"run `make package` in {source}" in checkout.remedy("amd64")
-    names = ("0.9.0_amd64", "0.10.0_amd64", "0.10.0_arm64")
-    files = [source / f"dist/swarmd_{name}.deb" for name in names]
-    for second, file in enumerate(files):
-        file.touch()
-        os.utime(file, (second, second))
-        if os.getuid() == 0:
-            os.chown(file, 1000, 1000)
-    monkeypatch.setattr(os, "getuid", lambda: files[0].stat().st_uid)
-    assert checkout.packages() == [str(file) for file in files[1:]]
-    monkeypatch.setattr(os, "getuid", lambda: files[0].stat().st_uid + 1)
-    assert checkout.packages() == []
-
-
-@pytest.mark.parametrize("url", ["", "https://example.com/swarmd.git", "file:///gone/swarmd.whl"])
-def test_without_a_checkout_no_folder_is_searched(
-    url: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    for name in ("tools/package", "dist/swarmd_1_amd64.deb"):
-        (tmp_path / name).parent.mkdir()
-        (tmp_path / name).touch()
-    monkeypatch.chdir(tmp_path)
-    installed_from(url, tmp_path, monkeypatch)
-    assert checkout.packages() == []
-    assert "give --package FOLDER/swarmd_VERSION_amd64.deb" in checkout.remedy("amd64")
-
-
-STATUS = """Package: swarmd
-Status: install ok installed
-Maintainer: us
-Architecture: all
-Version: 1.2
-Conffiles:
- /etc/swarmd-deleted.conf 00000000000000000000000000000000
-Description: a line
- and another
-"""
-
-
-@pytest.mark.slow
-@pytest.mark.usefixtures("debian_tools")
-def test_an_installed_package_is_packed_again(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    program = tmp_path / "program"
-    link = tmp_path / "link"
-    info = tmp_path / "info"
-    program.write_text("code")
-    program.chmod(0o755)
-    link.symlink_to("program")
-    info.mkdir()
-    names = [*reversed(program.parents), program, link, "/etc", "/etc/swarmd-deleted.conf"]
-    (info / "swarmd.list").write_text("".join(f"{name}\n" for name in ["/.", *names[1:]]))
-    (info / "swarmd.postinst").write_text("#!/bin/sh\n")
-    (tmp_path / "status").write_text(STATUS)
-    monkeypatch.setenv("DPKG_ADMINDIR", str(tmp_path))
-    (file := tmp_path / "again.deb").write_bytes(installed.package())
-    fields = sh("dpkg-deb", "--field", str(file))
-    assert ("Version: 1.2" in fields, "Status" in fields, "Conffiles" in fields) == (
-        True,
-        False,
-        False,
-    )
-    sh("dpkg-deb", "--raw-extract", str(file), str(tmp_path / "out"))
-    copy = tmp_path / "out" / link.relative_to("/")
-    assert (copy.is_symlink(), copy.read_text(), os.access(copy, os.X_OK)) == (True, "code", True)
-    assert os.access(tmp_path / "out/DEBIAN/postinst", os.X_OK)
-    program.unlink()
-    with pytest.raises(ProgramError, match="program is missing"):
-        installed.package()
 
 
 def test_windows_is_told_to_use_wsl(cli: Cli, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -221,11 +134,6 @@ def test_a_host_whose_sshd_forwards_no_socket_is_refused(
     monkeypatch.setenv("PATH", f"{tmp_path}:{os.defpath}")
     monkeypatch.setenv("FORWARDS", "ln -s" if forwards else "true")
     assert ("AllowStreamLocalForwarding" in remote.forwarding_trouble("h")) != forwards
-
-
-@pytest.mark.parametrize("data", [b"", b"text" * 50, b"!<arch>\n" + b" " * 48 + b"999         "])
-def test_what_is_no_whole_package_has_no_head(data: bytes) -> None:
-    assert head_of(data) == b""
 
 
 @pytest.mark.parametrize(
@@ -342,7 +250,7 @@ def test_versions_have_the_order_that_dpkg_gives_them(
 ) -> None:
     monkeypatch.setattr(remote, "run", lambda _, script: sh("sh", "-c", script))
     host = replace(BARE, version=present)
-    assert remote.is_older(Package(offered, "amd64"), host) == is_older
+    assert is_older_package(Package(offered, "amd64"), host) == is_older
 
 
 def test_the_remembered_swarm_comes_after_all_others(
@@ -494,7 +402,7 @@ def test_the_entry_of_a_node_that_has_left_is_skipped(cli, monkeypatch, tmp_path
     )
     host = replace(BARE, node_id="new", version="0")
     monkeypatch.setattr(remote, "survey_all", lambda logins: ([host] * len(logins), []))
-    monkeypatch.setattr(remote, "packages", lambda *_: DEB)
+    monkeypatch.setattr("swarmd.cli.commands.hosts.packages.choose", lambda *_: DEB)
     monkeypatch.setattr(remote, "is_older", lambda *_: False)
     advice = "h has left the swarm. To remove its entry, run `swarmd node rm old`."
     ran = cli("node", verb, "--all", "--dry-run")

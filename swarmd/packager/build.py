@@ -1,0 +1,82 @@
+"""Builds the .deb and the archive.  A failed build leaves no file behind, and replaces none."""
+
+import contextlib
+import sys
+import tarfile
+import tempfile
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+from swarmd import __version__
+from swarmd.errors import PreconditionError, ProgramError
+from swarmd.lib.caches import get_cache_folder
+from swarmd.lib.large_files import choose_large_temp_dir, replacing
+from swarmd.packager import deb, layout, sources
+lazy from swarmd.packager import runtime  # A package lacks what this imports.
+
+
+def list_architectures() -> tuple[str, ...]:
+    """Return those that this command can build for.  One that came from a package only repacks that."""
+    own_architecture = sources.read_own_architecture()
+    return (own_architecture,) if own_architecture else sources.ARCHITECTURES
+
+
+def explain_other_architecture(architecture: str) -> str:
+    """Say how to get a package that is not among `list_architectures`."""
+    return (
+        f"this command came from the package for {sources.read_own_architecture()}, and can make no "
+        f"other. One that uv has installed makes it by `swarmd package --architecture {architecture}`"
+    )
+
+
+def write_packages(folder: Path, architecture: str) -> tuple[Path, Path]:
+    """Build the .deb and the archive for /usr/local, and return their paths in `folder`."""
+    package = folder / f"swarmd_{__version__}_{architecture}.deb"
+    archive = folder / f"swarmd-{__version__}-{architecture}.tar.gz"
+    timestamp = sources.read_timestamp()
+    with (
+        _providing_runtime(architecture, folder) as runtime_folder,
+        replacing(package) as package_draft,
+        replacing(archive) as archive_draft,
+    ):
+        deb.write(package_draft, runtime_folder, architecture, timestamp)
+        with tarfile.open(archive_draft, "w:gz", compresslevel=6, mtime=timestamp) as tar:
+            # It has no entries of folders, so those of /usr/local keep their owners and modes.
+            layout.write_tar(tar, layout.list_entries(runtime_folder, "/usr/local"), timestamp)
+    return package, archive
+
+
+def provide_deb(architecture: str, say: Callable[[str], None]) -> Path:
+    """Return the .deb of this command's code from the user's cache, and build it if it is not there."""
+    folder = get_cache_folder() / "packages"
+    package = folder / f"swarmd_{__version__}_{architecture}-{sources.compute_digest()[:16]}.deb"
+    if not package.exists():
+        say(f"Building swarmd {__version__} for {architecture}, once.")
+        with (
+            _providing_runtime(architecture, folder) as runtime_folder,
+            replacing(package) as draft,
+        ):
+            deb.write(draft, runtime_folder, architecture, sources.read_timestamp())
+        for older in set(folder.glob(f"swarmd_*_{architecture}-*.deb")) - {package}:
+            older.unlink(missing_ok=True)
+    return package
+
+
+@contextlib.contextmanager
+def _providing_runtime(architecture: str, output: Path) -> Iterator[Path]:
+    """Provide the content of /usr/lib/swarmd, and turn the block's OSError into ProgramError."""
+    if architecture not in list_architectures():
+        raise PreconditionError(explain_other_architecture(architecture))
+    temp_dir = choose_large_temp_dir() or tempfile.gettempdir()
+    try:
+        if sources.read_own_architecture():
+            yield Path(sys.prefix)
+            return
+        with tempfile.TemporaryDirectory(prefix="swarmd-", dir=temp_dir) as scratch:
+            runtime.fill(Path(scratch, "runtime"), architecture, Path(scratch))
+            yield Path(scratch, "runtime")
+    except OSError as error:
+        raise ProgramError(
+            f"cannot build the package ({error}). That needs 1 GiB in {temp_dir} (TMPDIR), and "
+            f"200 MiB in {output}."
+        ) from error
