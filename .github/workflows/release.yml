@@ -13,16 +13,13 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     environment: release
-    # The package bundles Debian 12's Python.  The build for arm64 registers an emulator with the kernel.
-    container:
-      image: debian:12
-      options: --privileged --init
     steps:
-      - run: apt-get update && apt-get install --yes ca-certificates git gpg gpg-agent make python3
       - uses: actions/checkout@v6
         with:
           persist-credentials: false
-      - run: git config --system safe.directory "$GITHUB_WORKSPACE"
+      - uses: actions/setup-python@v6
+        with:
+          python-version-file: .python-version
       - name: Check that the tag names this version
         run: grep -Fx "__version__ = \"${GITHUB_REF_NAME#v}\"" swarmd/__init__.py
       - name: Import the signing key

@@ -42,7 +42,7 @@ type Entries = Mapping[str, File | Link | Folder]
 
 #: -I keeps the user's variables and folders out of Python's path.
 _COMMAND = "#!{prefix}/lib/swarmd/bin/python -I\nfrom swarmd.__main__ import main\n\nmain()\n"
-_UNITS = ("swarmd.service", "swarmd.socket", "docker.service.d/swarmd.conf")
+_UNITS = ("[!.]*.service", "[!.]*.socket", "*.service.d/[!.]*.conf")
 _ZSH_FOLDERS = {"/usr": "vendor-completions", "/usr/local": "site-functions"}
 _OTHER_LICENCES = """
 The licences of Python, of its C libraries and of restic are in {prefix}/lib/swarmd/licenses.
@@ -59,9 +59,9 @@ def list_entries(runtime: Path, prefix: str) -> Entries:
             entries[name] = Link(str(path.readlink()))
         elif path.is_file():
             entries[name] = File(path, is_program=path.parent == runtime / "bin")
-    for unit in _UNITS:
-        text = (PACKAGING / unit).read_bytes().replace(b"/usr/local/bin", f"{prefix}/bin".encode())
-        entries[f"lib/systemd/system/{unit}"] = File(text)
+    for path in (path for pattern in _UNITS for path in PACKAGING.glob(pattern)):
+        text = path.read_bytes().replace(b"/usr/local/bin", f"{prefix}/bin".encode())
+        entries[f"lib/systemd/system/{path.relative_to(PACKAGING)}"] = File(text)
     for path in PACKAGING.glob("monitoring/[!.]*"):
         entries[f"share/swarmd/monitoring/{path.name}"] = File(path)
     licences = (ROOT / "LICENSE").read_bytes() + _OTHER_LICENCES.format(prefix=prefix).encode()

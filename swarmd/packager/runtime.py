@@ -63,7 +63,8 @@ def fill(folder: Path, architecture: str, scratch: Path) -> None:
 async def _add_python(folder: Path, architecture: str, scratch: Path) -> None:
     archives = sources.read_archives(architecture).python
     files = [await downloads.fetch(archive) for archive in archives]
-    unpacked, installed = scratch / "unpacked", scratch / "installed"
+    unpacked = scratch / "unpacked"
+    installed = scratch / "installed"
     try:
         await rattler.install(
             [await rattler.RepoDataRecord.from_package_archive(file) for file in files],

@@ -7,6 +7,7 @@ from tests.benchmarks.tiny import check_run
 pytestmark = pytest.mark.real
 
 RUNS = {
+    "install": ("--rounds=1", "node add # s (# to #)"),
     "memory": ("--updates=2 --services=2 --tasks=2 --idle=0", "together # # MiB manager peak"),
     "swarm_mode": ("--managers=1 --rounds=1", "hand-back away # s (# to #)"),
 }

@@ -18,7 +18,7 @@ EXEMPT = {
     "it changes no service, node or volume": """config, secret, network, notify, registry, token,
         user, pull, stack limit, swarm ca, swarm join-token, swarm unlock, swarm unlock-key,
         node readmit, swarm update, swarm reset-time, swarm transfer-leadership""",
-    "it changes only the user's machine": "context, front, remote",
+    "it changes only the user's machine": "context, front, package, remote",
     "it starts a program, which the simulator cannot": "console, daemon, exec, cp, forward",
     "it works on a host, by ssh or as root; tests/real/install and data run it": """node add,
         node reboot, node upgrade, node vacate, swarm hand-back, volume pool""",

@@ -23,6 +23,7 @@ FOREIGN_MESSAGES = {
     "a registry": "engine.tags",
     "nft": "ingress.udp_flows",
     "msgspec": "api.read",
+    "rattler": "packager.downloads",
     "tomllib": "apps.template",
     "requests": "health.notify.sender",
 }

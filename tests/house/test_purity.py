@@ -44,11 +44,11 @@ IO = {
     "apps": "catalogue export install",
     "cli.bundle": "archive gist",
     "cli.commands": (
-        "_renamed background backup completion console_run docker_cli doctor front importing pipe project rebuild "
+        "_renamed background backup completion console_run docker_cli doctor front importing package pipe project rebuild "
         "status token up_git user user_context app app_catalogue"
     ),
     "cli.commands.daily": "attach config execute forward overrides run target terminal",
-    "cli.commands.hosts": "checkout installed remote rolling source tunnels",
+    "cli.commands.hosts": "facts packages remote rolling tunnels",
     "cli.commands.service": "create flags",
     "cli.commands.stack": "deploy files from_git",
     "cli.commands.swarm": "flags",
@@ -83,7 +83,7 @@ IO = {
     "ingress.virtual_ips": "loop stale_flows",
     "keepalived": "check config connections process",
     "kept_logs": "gather keeper lines search",
-    "lib": "bell large_files tasks timeouts trust turns",
+    "lib": "bell caches large_files tasks timeouts trust turns",
     "linux": (
         "background ca_roots clock confinement core_dumps disk exec_guard log_files "
         "memory_files meters mounts patching peer_socket programs sandbox task_probes thread"
@@ -96,6 +96,7 @@ IO = {
     "linux.storage": (
         "_scrub_speed exchange file_systems free_space host_folders pool pool_setup staging tar trees"
     ),
+    "packager": "build deb downloads layout runtime sources",
     "manager": (
         "announce_leader atomic_deployments autolock ca_server canary_verdicts gossip_keys "
         "branch_following leader_loops manager raft_membership role_watcher secret_keys "

@@ -32,6 +32,7 @@ _old_api                         lets the docker CLI talk to a swarm with an old
 front front_units                make the docker CLI see the swarm without -H
 console console_run              the web console
 version                          the versions of the command, the daemon and the engine
+package                          builds the package that hosts install
 completion                       tab completion in bash, zsh and fish
 daemon background                start the daemon, and the helper processes of daemon and console
 """
