@@ -1,5 +1,6 @@
 """Fetches locked archives into the user's cache, from the user's mirrors."""
 
+import contextlib
 import hashlib
 import shutil
 import subprocess
@@ -16,6 +17,7 @@ from swarmd.packager.sources import Archive
 
 DEBIAN = "http://deb.debian.org/debian/"
 _TIMEOUT_S = 900
+_RETRY = "Try again, or name a mirror in ~/.pixi/config.toml, as docs/reference/install.md shows"
 _RENEW = (
     "If the mirror no longer has that version, install a newer swarmd. Or renew the lock with "
     "`make lock` in a checkout on Debian, and install the command from there again"
@@ -27,23 +29,27 @@ async def fetch(archive: Archive) -> Path:
     file = get_cache_folder() / "archives" / archive.url.rpartition("/")[2]
     if file.exists() and _compute_hash(file) == archive.sha256:
         return file
-    url = archive.url
-    if url.startswith(DEBIAN):
-        url = _find_debian_mirror() + url.removeprefix(DEBIAN)
+    if mirror := archive.url.startswith(DEBIAN) and _find_debian_mirror():
+        with contextlib.suppress(UnavailableError):  # Many mirrors lack Debian's testing.
+            return await _download(archive.url.replace(DEBIAN, mirror), archive.sha256, file)
+    return await _download(archive.url, archive.sha256, file)
+
+
+async def _download(url: str, sha256: str, file: Path) -> Path:
     with replacing(file) as draft:
         try:
             config = rattler.Config.load_from_default_locations("pixi")
             client = rattler.Client.from_config(config, timeout=_TIMEOUT_S)
             await download_to_path(client, url, draft)
         except (ConfigError, OSError, RuntimeError) as error:
-            advice = _RENEW if "404 Not Found" in str(error) else "Mend that, and try again"
+            advice = _RENEW if "404 Not Found" in str(error) else _RETRY
             raise UnavailableError(
                 f"cannot download {file.name} to {file.parent} ({error}). {advice}."
             ) from error
-        if _compute_hash(draft) != archive.sha256:
+        if _compute_hash(draft) != sha256:
             raise UnavailableError(
                 f"the download of {file.name} does not have the SHA-256 that swarmd has locked, so "
-                "it was not used. Try again, or use another mirror."
+                f"it was not used. {_RETRY}."
             )
     return file
 
@@ -54,9 +60,9 @@ def _compute_hash(path: Path) -> str:
 
 
 def _find_debian_mirror() -> str:
-    """Return the first web server from which this machine's apt gets Debian, or else Debian's own."""
+    """Return the first web server from which this machine's apt gets Debian, or else ""."""
     if not shutil.which("apt-get"):
-        return DEBIAN
+        return ""
     ask = ("apt-get", "indextargets", "--format", "$(REPO_URI)", "Label: Debian")
     mirrors = subprocess.run(ask, capture_output=True, encoding="utf-8", check=False).stdout.split()
-    return next((url for url in mirrors if url.startswith(("http://", "https://"))), DEBIAN)
+    return next((url for url in mirrors if url.startswith(("http://", "https://"))), "")

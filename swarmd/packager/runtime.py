@@ -8,6 +8,7 @@ import os
 import shutil
 import subprocess
 import sys
+import sysconfig
 from pathlib import Path
 
 import rattler
@@ -37,16 +38,16 @@ _UNUSED = (
 _CONDA_PREFIX = "/usr"
 #: OpenSSL gets the host's roots, but not its openssl.cnf, which may be for a patched OpenSSL.
 _HOST_ROOTS = {
-    b"/usr/ssl/certs\0": b"/etc/ssl/certs\0",
-    b"/usr/ssl/cert.pem\0": b"/etc/ssl/cert.pem\0",
+    b"/usr/ssl/certs": b"/etc/ssl/certs",
+    b"/usr/ssl/cert.pem": b"/etc/ssl/certs/ca-certificates.crt",
 }
 
 
 def fill(folder: Path, architecture: str, scratch: Path) -> None:
     """Create `folder`.  `scratch` is an empty folder.  Raises SwarmError and OSError."""
-    if not sys.version.startswith(f"{PYTHON_VERSION}."):
+    if sysconfig.get_python_version() + sys.abiflags != PYTHON_VERSION:
         raise PreconditionError(
-            f"only Python {PYTHON_VERSION} can write the package's bytecode: install this command "
+            f"only Python {PYTHON_VERSION} with the GIL can build the package: install this command "
             f"again, with `--python {PYTHON_VERSION}` for uv or pipx"
         )
     asyncio.run(_add_python(folder, architecture, scratch))
@@ -94,8 +95,10 @@ def _copy_python(installed: Path, folder: Path) -> None:
     openssl = folder / "lib/libcrypto.so.3"
     content = openssl.read_bytes()
     for own_path, host_path in _HOST_ROOTS.items():
-        assert own_path in content
-        content = content.replace(own_path, host_path)
+        # conda has left room behind each path, for a longer prefix.
+        room = own_path.ljust(len(host_path) + 1, b"\0")
+        assert room in content
+        content = content.replace(room, host_path + b"\0")
     openssl.write_bytes(content)
 
 
@@ -109,6 +112,8 @@ def _add_libraries(site: Path, architecture: str, scratch: Path) -> None:
         *(uv.find_uv_bin(), "pip", "install", "--quiet", "--tls-ca-store=system"),
         # It reads the settings of the folders above, which in /var/tmp could be anybody's.
         f"--directory={get_cache_folder()}",
+        # It checks no hash of what is in its cache, and other environments link into the usual one.
+        f"--cache-dir={get_cache_folder() / 'wheels'}",
         *(f"--python={sys.executable}", f"--python-platform={platform}"),
         *(f"--target={site}", "--link-mode=copy", "--no-deps", "--require-hashes"),
         f"--requirements={scratch / 'swarmd'}",

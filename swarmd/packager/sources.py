@@ -73,7 +73,7 @@ def read_own_architecture() -> str:
 def list_files() -> dict[str, Path]:
     """Return swarmd's own files, by their paths in the package's site-packages.
 
-    They go by patterns, because a checkout may have private files between them.
+    Beside the code, only `*.py` counts, because a checkout may have private files there.
     """
     code = (*CODE.glob("**/*.py"), *CODE.glob("console/static/**/*"))
     files = {

@@ -92,7 +92,7 @@ def test_it_has_the_hosts_roots_and_time_zones_and_reads_no_other_settings(folde
     code = "import sys, zoneinfo, swarmd.linux.ca_roots as r; print(zoneinfo.TZPATH[0], r.read_roots().decode())"
     zones, roots = run_python(folder, code).split(" ", 1)
     assert zones == "/usr/share/zoneinfo"
-    assert next(Path("/etc/ssl/certs").glob("*.0")).read_text() in roots
+    assert roots.strip() == Path("/etc/ssl/certs/ca-certificates.crt").read_text().strip()
     assert b'OPENSSLDIR: "/usr/ssl"' in (folder / "lib/libcrypto.so.3").read_bytes()
 
 

@@ -43,8 +43,8 @@ async def mirror(tmp_path, monkeypatch):
         url = str(server.make_url("/"))
         for name in ("HOME", "XDG_CACHE_HOME", "XDG_CONFIG_HOME"):
             monkeypatch.setenv(name, str(tmp_path))
-        (tmp_path / "rattler").mkdir()
-        (tmp_path / "rattler/config.toml").write_text(f'[mirrors]\n"{UPSTREAM}" = ["{url}"]\n')
+        (tmp_path / ".pixi").mkdir()
+        (tmp_path / ".pixi/config.toml").write_text(f'[mirrors]\n"{UPSTREAM}" = ["{url}"]\n')
         yield url
 
 
@@ -53,13 +53,13 @@ async def test_a_file_is_fetched_once_and_again_when_it_is_damaged(tmp_path):
     file = await fetch(lock(f"{UPSTREAM}/good"))
     file.write_text("damaged")
     assert (await fetch(lock(f"{UPSTREAM}/good"))).read_bytes() == CONTENT
-    (tmp_path / "rattler/config.toml").unlink()
+    (tmp_path / ".pixi/config.toml").unlink()
     assert await fetch(lock(f"{UPSTREAM}/good")) == file
 
 
 @pytest.mark.usefixtures("mirror")
 @pytest.mark.parametrize(
-    ("name", "words"), [("altered", "SHA-256"), ("cut", "try again"), ("gone", "`make lock`")]
+    ("name", "words"), [("altered", "SHA-256"), ("cut", "Try again"), ("gone", "`make lock`")]
 )
 async def test_a_bad_download_leaves_nothing(tmp_path, name, words):
     with pytest.raises(UnavailableError, match=words):
@@ -67,9 +67,15 @@ async def test_a_bad_download_leaves_nothing(tmp_path, name, words):
     assert not any((tmp_path / "swarmd/archives").iterdir())
 
 
-async def test_debians_files_come_from_apts_mirror(mirror, tmp_path, monkeypatch):
-    monkeypatch.setattr("swarmd.packager.downloads.DEBIAN", debian := "http://127.0.0.1:1/debian/")
-    (tmp_path / "apt-get").write_text(f"#!/bin/sh\necho mirror+file:/etc/apt/list {mirror}\n")
+@pytest.mark.parametrize("apt_has_it", [True, False])
+async def test_debians_files_come_from_apts_mirror_or_else_as_the_others(
+    mirror, tmp_path, monkeypatch, apt_has_it
+):
+    monkeypatch.setattr("swarmd.packager.downloads.DEBIAN", f"{UPSTREAM}/")
+    if apt_has_it:
+        (tmp_path / ".pixi/config.toml").unlink()
+    of_apt = mirror if apt_has_it else f"{mirror}stable/"
+    (tmp_path / "apt-get").write_text(f"#!/bin/sh\necho mirror+file:/etc/apt/list {of_apt}\n")
     (tmp_path / "apt-get").chmod(0o700)
     monkeypatch.setenv("PATH", f"{tmp_path}:{os.defpath}")
-    assert (await fetch(lock(f"{debian}good"))).read_bytes() == CONTENT
+    assert (await fetch(lock(f"{UPSTREAM}/good"))).read_bytes() == CONTENT

@@ -8,6 +8,7 @@ import pytest
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
+from swarmd.errors import PreconditionError
 from swarmd.packager import runtime, sources
 from tests.house.tree import ROOT
 
@@ -40,6 +41,12 @@ def test_the_locked_python_is_the_projects(architecture):
     assert (
         f"/{runtime.CONDA_PLATFORMS[architecture]}/python-{runtime.PYTHON_VERSION}." in python.url
     )
+
+
+def test_a_python_without_the_gil_would_choose_other_wheels(tmp_path, monkeypatch):
+    monkeypatch.setattr("sys.abiflags", "t")
+    with pytest.raises(PreconditionError, match=r"--python 3\.15"):
+        runtime.fill(tmp_path / "runtime", "amd64", tmp_path)
 
 
 def test_private_files_of_a_checkout_stay_out_and_each_other_change_counts(tmp_path, monkeypatch):

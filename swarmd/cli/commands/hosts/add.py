@@ -109,6 +109,8 @@ def add(session: Session, args: list[str], /, **flags: Any) -> int:
         return 0
     with packages.copied(new_packages) as install:
         remote.run_on_each(lambda host: _prepare(host, install), hosts)
+    for host in hosts:
+        _await_daemon(host)  # One at a time, because this is a new login, and ssh may prompt.
     for host in new_hosts:
         swarm_to_join = None if host == founder and not member_ids else swarm
         _form_or_join(
@@ -278,6 +280,9 @@ def _prepare(host: Facts, install_package: Callable[[str], None]) -> None:
     remote.install_optional(host.name)
     install_package(host.name)
     remote.start(host.name)
+
+
+def _await_daemon(host: Facts) -> None:
     client = Client(remote.url(host.name))
     no_answer_text = f"swarmd does not answer on {host.name}: see `journalctl -u swarmd` there"
     remote.wait(lambda: "" if client.get("/info") else no_answer_text, _TIMEOUT_S)

@@ -78,10 +78,8 @@ def copied(packages_by_host: Mapping[str, Package]) -> Iterator[Callable[[str], 
             remote.say(f"{name}: installing swarmd {package.version}")
             remote.run(name, remote.APT + set_folder + _INSTALL)
 
-    def remove(name: str) -> None:
-        with contextlib.suppress(SwarmError):  # It must not hide why the block has ended.
-            remote.run(name, set_folder + _REMOVE)
-
+    for name in packages_by_host:
+        remote.run(name, ":")  # One at a time, because ssh may prompt again after a long build.
     try:
         try:
             remote.run_on_each(copy, packages_by_host)
@@ -89,7 +87,9 @@ def copied(packages_by_host: Mapping[str, Package]) -> Iterator[Callable[[str], 
             raise SeveralError([error, "No package was installed."]) from error
         yield install
     finally:
-        remote.run_on_each(remove, packages_by_host)
+        for name in packages_by_host:
+            with contextlib.suppress(SwarmError):  # It must not hide why the block has ended.
+                remote.run(name, set_folder + _REMOVE)
 
 
 def is_older(package: Package, host: Facts) -> bool:

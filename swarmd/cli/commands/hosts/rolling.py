@@ -70,8 +70,11 @@ def upgrade(session: Session, args: list[str], /, **flags: Any) -> None:
     pending_upgrades = []
     problems = []
     for node, host in hosts:
-        if not host.architecture:
-            problems.append(f"{host.name} has no dpkg: upgrade it by hand, and name the others.")
+        if not (host.version or host.can_run_package):
+            problems.append(
+                f"The package is not for the system of {host.name}: upgrade that host by hand, and "
+                "name the others."
+            )
         elif (package := package_for(host, available_packages)) is None:
             remedy = packages.explain_missing(host)
             problems.append(f"{host.name} needs the new version's package: {remedy}.")

@@ -212,6 +212,21 @@ def test_an_upgrade_checks_the_pairs_that_will_encrypt(
     assert (ran.code, installed, words in ran.err) == (int(bool(words)), [], True), ran
 
 
+def test_an_upgrade_refuses_a_system_that_is_too_old_before_it_begins(cli, installed, monkeypatch):
+    def survey_all(logins):
+        systems = {"h2": "debian 11"}
+        hosts = (
+            replace(BARE, name=name, node_id=name, system=systems.get(name, "debian 12"))
+            for name in logins
+        )
+        return list(hosts), []
+
+    answer_as_swarm(cli, PRIVATE)
+    monkeypatch.setattr(remote, "survey_all", survey_all)
+    ran = cli("node", "upgrade", "--all")
+    assert (ran.code, installed, "system of h2" in ran.err) == (1, [], True), ran
+
+
 @pytest.mark.parametrize(
     ("names", "problems", "code", "words"),
     [

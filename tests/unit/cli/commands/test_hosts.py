@@ -403,7 +403,7 @@ def test_the_entry_of_a_node_that_has_left_is_skipped(cli, monkeypatch, tmp_path
     host = replace(BARE, node_id="new", version="0")
     monkeypatch.setattr(remote, "survey_all", lambda logins: ([host] * len(logins), []))
     monkeypatch.setattr("swarmd.cli.commands.hosts.packages.choose", lambda *_: DEB)
-    monkeypatch.setattr(remote, "is_older", lambda *_: False)
+    monkeypatch.setattr("swarmd.cli.commands.hosts.packages.is_older", lambda *_: False)
     advice = "h has left the swarm. To remove its entry, run `swarmd node rm old`."
     ran = cli("node", verb, "--all", "--dry-run")
     assert (ran.code, ran.out.count("h: would"), ran.out.count(advice)) == (0, 1, 1), ran
