@@ -114,7 +114,7 @@ def _is_whole(lab: Lab, daemons: Sequence[HostSwarmd]) -> bool:
     try:
         are_active = all(_swarm_state(daemon) == "active" for daemon in daemons)
         return are_active and hosts <= _ready_hosts(daemons[0])
-    except OSError, LabError, http.client.HTTPException:
+    except (OSError, LabError, http.client.HTTPException):
         return False
 
 

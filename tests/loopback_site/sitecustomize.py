@@ -23,7 +23,7 @@ def _parse_ip(host: str | bytes) -> bytes | None:
     for family in (_socket.AF_INET, _socket.AF_INET6):
         try:
             packed = _socket.inet_pton(family, os.fsdecode(host).partition("%")[0])
-        except OSError, ValueError:
+        except (OSError, ValueError):
             continue
         return packed.removeprefix(_IPV4_MAPPED)
     return None

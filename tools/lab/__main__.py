@@ -213,7 +213,7 @@ def _add_create(create: argparse.ArgumentParser) -> None:
     create.set_defaults(run=_create)
 
 
-def _add_faults(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
+def _add_faults(commands: "argparse._SubParsersAction[argparse.ArgumentParser]") -> None:
     cut = commands.add_parser("cut")
     cut.add_argument("host")
     cut.add_argument("other", nargs="?")

@@ -197,7 +197,7 @@ class Lab:
         *,
         environment: Mapping[str, str] = _NO_ENVIRONMENT,
         output: int | None = None,
-    ) -> subprocess.Popen[str]:
+    ) -> "subprocess.Popen[str]":
         """Start a command in a host; `output` as Popen's stdout, for both streams, None inherits.
 
         It dies with the relay that Popen starts; signals sent there reach it.
@@ -443,6 +443,6 @@ def _boots_into(command_line: Path, folder: Path) -> bool:
         if len(words) < 6 or b"tools.lab.host import main" not in words[4]:
             return False
         boot: Boot = Boot.decoded(words[5].decode())
-    except OSError, ValueError, TypeError, KeyError:
+    except (OSError, ValueError, TypeError, KeyError):
         return False
     return Path(boot.folder).parent == folder

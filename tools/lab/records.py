@@ -58,7 +58,7 @@ class Boot(NamedTuple):
         return json.dumps({**self._asdict(), "engine": self.engine._asdict()})
 
     @classmethod
-    def decoded(cls, text: str) -> Boot:
+    def decoded(cls, text: str) -> "Boot":
         """Raises ValueError or TypeError if it is not one."""
         fields = json.loads(text)
         return cls(**{**fields, "engine": _engine(fields["engine"])})
@@ -93,7 +93,7 @@ def running_init(folder: Path) -> int | None:
     """PID, as seen from outside, of the init of the host in `folder`; None when the host is off."""
     try:
         init = json.loads((folder / "init.json").read_text())
-    except OSError, ValueError:
+    except (OSError, ValueError):
         return None
     pid = int(init["pid"])
     return pid if start_time(pid) == init["start"] else None

@@ -21,7 +21,7 @@ def answers(path: Path) -> bool:
     """Whether `/_ping` is answered now."""
     try:
         return call(path, "GET", "/_ping").status == 200
-    except OSError, http.client.HTTPException:
+    except (OSError, http.client.HTTPException):
         return False
 
 
