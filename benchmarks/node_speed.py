@@ -294,7 +294,7 @@ class Node:
             ["link set lo up", "link add eth0 up type bridge", "addr add 172.16.0.1/16 dev eth0"]
         )
         self.planes.on_session("leader", cast("Any", SimpleNamespace(session_id="1")))
-        self._containers = tuple(map(cluster.container, cluster.here, pids))
+        self._containers = tuple(map(cluster.container, cluster.here, pids, strict=False))
         await self.run()
         await self.send(*cluster.parts(), is_complete=True, node_id=HERE)
         while await _cpu_ms(asyncio.sleep(0), 2.5) > 1:

@@ -3,19 +3,16 @@
 import asyncio
 import functools
 from collections.abc import Callable, Coroutine
-from typing import Any, ParamSpec, TypeVar
+from typing import Any
 
 from swarmd.ports import Seconds, Timestamp
 from swarmd.sim.loop import SimLoop
-
-P = ParamSpec("P")
-T = TypeVar("T")
 
 #: Nothing that a test tells takes longer.
 _LONGEST_S = 3600.0
 
 
-def told(story: Coroutine[Any, Any, T], *, seed: int = 1) -> T:
+def told[T](story: Coroutine[Any, Any, T], *, seed: int = 1) -> T:
     """What a story comes to; each seed is another order of what is ready at the same moment.
 
     What the story leaves running is cancelled.
@@ -29,7 +26,7 @@ def told(story: Coroutine[Any, Any, T], *, seed: int = 1) -> T:
         return runner.run(bounded())
 
 
-def in_virtual_time(test: Callable[P, Coroutine[Any, Any, None]]) -> Callable[P, None]:
+def in_virtual_time[**P](test: Callable[P, Coroutine[Any, Any, None]]) -> Callable[P, None]:
     """A test that is a story."""
 
     @functools.wraps(test)

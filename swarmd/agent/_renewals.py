@@ -10,7 +10,6 @@ import asyncio
 import contextlib
 import logging
 from collections.abc import Awaitable, Callable
-from typing import TypeAlias
 
 from swarmd.agent.fences import FenceKeeper
 from swarmd.agent.leases import LeaseKeeper
@@ -25,7 +24,7 @@ log = logging.getLogger(__name__)
 
 #: Asks the leader for a renewal through any manager, and returns the extension that it grants, in
 #: nanoseconds.  Raises SwarmError.
-AskRenewal: TypeAlias = Callable[[LeaseRenewal], Awaitable[int]]
+type AskRenewal = Callable[[LeaseRenewal], Awaitable[int]]
 
 #: A renewal is overdue after a third of the lease.  A lease lasts at least four heartbeats, so that
 #: happens only if a heartbeat was missed.

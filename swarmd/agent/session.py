@@ -9,7 +9,6 @@ running without a session.
 import asyncio
 import logging
 from collections.abc import AsyncIterator, Awaitable, Callable
-from typing import TypeVar
 
 import msgspec
 
@@ -42,7 +41,6 @@ log = logging.getLogger(__name__)
 #: The maximum number of statuses in a session request.  The others follow in a report.
 _MAX_STATUSES_IN_REQUEST = 500
 
-T = TypeVar("T")
 
 #: The node counts as removed for this long after a manager has last refused it.  The flag must
 #: expire: if all other managers are lost later, a removed manager has the last copy of the swarm's
@@ -221,7 +219,7 @@ class SessionLoop:
             self._current = None
             await client.close()
 
-    async def _await_handshake(self, response: Awaitable[T]) -> T:
+    async def _await_handshake[T](self, response: Awaitable[T]) -> T:
         """Await a manager's first response, with a timeout that `manager_heard` can expire."""
         try:
             async with asyncio.timeout(self._config.manager_call_s) as self._handshake_timeout:

@@ -12,7 +12,6 @@ errors reach the caller as OSError.
 """
 
 import logging
-from typing import TypeVar
 
 import msgspec
 
@@ -37,8 +36,6 @@ MEMORIES_FILE = "agent/tasks"
 LEASES_FILE = "agent/leases"
 #: This is outside `agent/`, because it must survive when the node leaves, as the volumes do.
 HOMES_FOLDER = "homes/"
-
-_File = TypeVar("_File", SavedAssignments, SavedMemories, SavedHomes, SavedLeases)
 
 
 def load(disk: Disk, cluster_id: ClusterID) -> Saved:
@@ -137,7 +134,9 @@ def erase(disk: Disk) -> None:
         disk.delete(name)
 
 
-def _read(disk: Disk, name: str, kind: type[_File], cluster_id: ClusterID) -> _File | None:
+def _read[File: (SavedAssignments, SavedMemories, SavedHomes, SavedLeases)](
+    disk: Disk, name: str, kind: type[File], cluster_id: ClusterID
+) -> File | None:
     """Decode a state file; None if it is missing, or unusable and therefore renamed."""
     data = disk.read(name)
     if data is None:
@@ -155,7 +154,9 @@ def _read(disk: Disk, name: str, kind: type[_File], cluster_id: ClusterID) -> _F
     return saved
 
 
-def _validate(saved: _File, cluster_id: ClusterID) -> None:
+def _validate[File: (SavedAssignments, SavedMemories, SavedHomes, SavedLeases)](
+    saved: File, cluster_id: ClusterID
+) -> None:
     """Raise StateError if the file has another format or belongs to another cluster."""
     if saved.format != FORMAT:
         raise StateError(f"it has format {saved.format}, this version knows {FORMAT}")

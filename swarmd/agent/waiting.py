@@ -3,12 +3,9 @@
 import asyncio
 import contextlib
 from collections.abc import AsyncGenerator, AsyncIterator, Coroutine
-from typing import TypeVar
 
 from swarmd.agent.records import ClockOrigin
 from swarmd.ports import Clock, Seconds, Timestamp
-
-T = TypeVar("T")
 
 _NS_PER_SECOND = 1_000_000_000
 
@@ -72,7 +69,7 @@ async def first_end(
 
 
 @contextlib.asynccontextmanager
-async def closing(stream: AsyncIterator[T]) -> AsyncIterator[AsyncIterator[T]]:
+async def closing[T](stream: AsyncIterator[T]) -> AsyncIterator[AsyncIterator[T]]:
     """Close the stream when the block ends, without waiting for the garbage collector."""
     try:
         yield stream

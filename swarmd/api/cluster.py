@@ -7,7 +7,7 @@ sends their requests there.
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Mapping, Sequence
-from typing import TYPE_CHECKING, Protocol, TypeAlias
+from typing import TYPE_CHECKING, Protocol
 from urllib.parse import unquote
 
 import msgspec
@@ -42,9 +42,9 @@ if TYPE_CHECKING:
     from swarmd.health.find import Found
 
 #: Computes a request's changes from a view and the cluster time; raises SwarmError to refuse.
-Decide: TypeAlias = Callable[[View, Timestamp], Sequence[Change]]
+type Decide = Callable[[View, Timestamp], Sequence[Change]]
 #: Selects from a view the tasks whose logs a client wants to read.
-SelectTasks: TypeAlias = Callable[[View], Iterable[Task]]
+type SelectTasks = Callable[[View], Iterable[Task]]
 
 
 class Cluster(Protocol):
@@ -277,7 +277,7 @@ def _author(request: Request) -> Author:
 
 
 #: Answers a call on the leader; raises SwarmError for every refusal.
-CallHandler: TypeAlias = Callable[[Call], Awaitable[Response]]
+type CallHandler = Callable[[Call], Awaitable[Response]]
 
 
 class Answered(msgspec.Struct, frozen=True, kw_only=True):

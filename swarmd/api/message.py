@@ -6,7 +6,6 @@ SwarmError for every refusal.
 """
 
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping
-from typing import TypeAlias
 
 import msgspec
 
@@ -95,4 +94,4 @@ class Response(msgspec.Struct, frozen=True, kw_only=True):
     body: bytes | AsyncGenerator[bytes] = b""
 
 
-Handler: TypeAlias = Callable[[Request], Awaitable[Response]]
+type Handler = Callable[[Request], Awaitable[Response]]

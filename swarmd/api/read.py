@@ -5,7 +5,6 @@ Source: moby api/server/httputils/httputils.go, api/types/filters/parse.go.
 
 import re
 from collections.abc import Callable, Collection, Mapping
-from typing import TypeVar
 
 import msgspec
 
@@ -14,8 +13,6 @@ from swarmd.errors import BadRequestError
 from swarmd.lib.decoding import UNREADABLE
 from swarmd.ports import Timestamp
 from swarmd.wire.times import parse_rfc3339
-
-T = TypeVar("T")
 
 #: The values of each filter, in the order given.  One value of a key must match, except for labels,
 #: which must all match.
@@ -27,7 +24,7 @@ _UNIX_TIME = re.compile(r"(-?\d{1,12})(?:\.(\d{1,9}))?", re.ASCII)
 _MAX_TIMESTAMP = (1 << 63) - 1
 
 
-def read_json(request: Request, decode: Callable[[bytes], T], absent: T) -> T:
+def read_json[T](request: Request, decode: Callable[[bytes], T], absent: T) -> T:
     """Decode the JSON body.  Return `absent` if it is empty, which Docker reads as zero values.
 
     `decode` raises msgspec.DecodeError (or a subclass) for a body that it cannot read.

@@ -7,7 +7,6 @@ as a manager's.
 """
 
 from collections.abc import Iterable, Sequence
-from typing import TypeVar
 
 import msgspec
 
@@ -22,8 +21,6 @@ UNKNOWN_LIFE: Timestamp = 90 * 24 * HOUR
 #: The newest entries are kept even after they have expired, up to this number.  Cluster time may be
 #: far ahead, and peers check a certificate's expiry by their own clocks.
 _ALWAYS_KEPT = 50
-
-_Entry = TypeVar("_Entry", Removed, Demoted)
 
 
 def last_end(node: Node, now: Timestamp) -> Timestamp:
@@ -47,7 +44,7 @@ def with_demoted(cluster: Cluster, node: Node, now: Timestamp) -> Cluster:
     return msgspec.structs.replace(cluster, demoted=(*old_entries, new_entry))
 
 
-def _prune(entries: Sequence[_Entry], now: Timestamp) -> list[_Entry]:
+def _prune[Entry: (Removed, Demoted)](entries: Sequence[Entry], now: Timestamp) -> list[Entry]:
     """Drop the entries that have expired, except for the newest `_ALWAYS_KEPT`."""
     first_kept = len(entries) - _ALWAYS_KEPT
     return [

@@ -5,7 +5,6 @@ manager/controlapi/ca_rotation.go).
 """
 
 from datetime import datetime, timedelta
-from typing import TypeVar
 
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
@@ -21,7 +20,6 @@ from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from swarmd.errors import InvalidArgumentError
 
-E = TypeVar("E", bound=x509.ExtensionType)
 #: What `cryptography` raises for malformed content.  It parses keys, names and extensions on access.
 MALFORMED = (
     ValueError,
@@ -164,7 +162,7 @@ def _forbids_nodes(names: x509.NameConstraints) -> bool:
     return excludes_everything or permits_only_some
 
 
-def extension(certificate: x509.Certificate, kind: type[E]) -> E | None:
+def extension[E: x509.ExtensionType](certificate: x509.Certificate, kind: type[E]) -> E | None:
     """Return a certificate's extension of this kind, or None."""
     try:
         return certificate.extensions.get_extension_for_class(kind).value

@@ -12,7 +12,7 @@ Exit codes: 125 for a flag that is not understood, 1 for everything else (`Usage
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import cached_property
 from importlib import import_module
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 import click
 from click.core import ParameterSource
@@ -26,7 +26,6 @@ if TYPE_CHECKING:
     from swarmd.client.http import Client
     from swarmd.compose.pin import Pin
 
-Function = TypeVar("Function", bound=Callable[..., Any])
 
 #: The environment variable by which a shell requests completions.
 COMPLETION_VARIABLE = "_SWARMD_COMPLETE"
@@ -575,12 +574,14 @@ def given_names(ctx: click.Context) -> list[str]:
     ]
 
 
-def switch(*names: str, text: str, default: bool | None = False) -> Callable[[Function], Function]:
+def switch[F: Callable[..., Any]](
+    *names: str, text: str, default: bool | None = False
+) -> Callable[[F], F]:
     """Declare a flag that also takes a value, as in --detach and --detach=false."""
     return click.option(*names, is_flag=True, default=default, help=text)
 
 
-def repeated(*names: str, text: str, **settings: Any) -> Callable[[Function], Function]:
+def repeated[F: Callable[..., Any]](*names: str, text: str, **settings: Any) -> Callable[[F], F]:
     """Declare an option that may be given several times.  Its value is a tuple."""
     return click.option(*names, multiple=True, help=text, **settings)
 

@@ -12,11 +12,8 @@ requests of one iteration, and be safe to repeat.  Use `retry` for a single read
 import math
 import time
 from collections.abc import Callable, Iterator
-from typing import TypeVar
 
 from swarmd.errors import ErrorCode, SwarmError, UnavailableError
-
-_T = TypeVar("_T")
 
 #: Enough for an election, or for a restart of the daemon.
 MAX_OUTAGE_S = 60.0
@@ -44,13 +41,13 @@ def is_outage(error: Exception) -> bool:
     return is_unanswered or getattr(error, "status", 0) in _OUTAGE_STATUSES
 
 
-def retry(
-    ask: Callable[[], _T],
+def retry[T](
+    ask: Callable[[], T],
     *,
     advice: str = "",
     max_outage_s: float = MAX_OUTAGE_S,
     on_outage: Callable[[Exception], None] | None = None,
-) -> _T:
+) -> T:
     """Return the result of `ask`, which is repeated during an outage.  A refusal is raised at once.
 
     `on_outage` is called with the first error.  After `max_outage_s`, this raises UnavailableError
@@ -71,15 +68,15 @@ def retry(
         pause(_RETRY_INTERVAL_S)
 
 
-def poll(
-    ask: Callable[[], _T],
+def poll[T](
+    ask: Callable[[], T],
     *,
     interval_s: float = 0.1,
     timeout_s: float = math.inf,
     advice: str = "",
     max_outage_s: float = MAX_OUTAGE_S,
     on_outage: Callable[[Exception], None] | None = None,
-) -> Iterator[_T]:
+) -> Iterator[T]:
     """Yield the result of `ask` now and after each interval.  Errors are handled as in `retry`.
 
     The iteration ends after the first result that arrives later than `timeout_s`.  So an outage

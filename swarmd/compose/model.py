@@ -7,11 +7,11 @@ differs from an absent value, or if the files are read in *Compose's dialect*: a
 reads them, and not as `docker stack deploy` does.
 """
 
-from typing import TypeAlias, TypedDict
+from typing import TypedDict
 
 #: A value of None means that the variable has no value, not even an empty one.
-Environment: TypeAlias = dict[str, str | None]
-Labels: TypeAlias = dict[str, str]
+type Environment = dict[str, str | None]
+type Labels = dict[str, str]
 
 
 class Port(TypedDict, total=False):

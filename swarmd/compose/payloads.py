@@ -8,7 +8,7 @@ unless it is external.  The data is taken byte for byte, and never appears in a 
 import base64
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Literal, TypeAlias, cast
+from typing import Literal, cast
 
 from swarmd.compose import api, model
 from swarmd.compose.containers import given
@@ -19,10 +19,10 @@ from swarmd.errors import InvalidArgumentError
 from swarmd.model.limits import payload_problem
 from swarmd.model.names import NAMESPACE_LABEL, payload_name_problem
 
-Kind: TypeAlias = Literal["secret", "config"]
-Section: TypeAlias = Literal["secrets", "configs"]
+type Kind = Literal["secret", "config"]
+type Section = Literal["secrets", "configs"]
 #: Takes a path and a kind, and returns the file's bytes.  Raises InvalidArgumentError.
-ReadData: TypeAlias = Callable[[str, str], bytes]
+type ReadData = Callable[[str, str], bytes]
 
 SECTIONS: Mapping[Kind, Section] = {"secret": "secrets", "config": "configs"}
 

@@ -12,7 +12,6 @@ tasks alone if it does not.
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import TypeAlias
 
 from swarmd.compose import api
 from swarmd.compose.convert import IMAGE_LABEL, StackSpecs
@@ -84,7 +83,7 @@ class RemoveService:
     name: str
 
 
-Operation: TypeAlias = (
+type Operation = (
     CreateNetwork | CreatePayload | UpdatePayload | CreateService | UpdateService | RemoveService
 )
 

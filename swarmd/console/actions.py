@@ -6,7 +6,7 @@ somebody else's change has made stale.
 """
 
 import logging
-from typing import Annotated, Literal, TypeAlias
+from typing import Annotated, Literal
 
 import msgspec
 
@@ -57,7 +57,7 @@ class Availability(_Action):
     availability: Literal["active", "pause", "drain"]
 
 
-Action: TypeAlias = Scale | Restart | Rollback | Steer | Update | Availability
+type Action = Scale | Restart | Rollback | Steer | Update | Availability
 
 
 async def plan(client: Client, user: User, action: Action) -> Json:

@@ -3,7 +3,7 @@
 import asyncio
 import logging
 import tempfile
-from typing import Annotated, Literal, TypeAlias
+from typing import Annotated, Literal
 
 import msgspec
 
@@ -15,7 +15,7 @@ from swarmd.model.user import User
 
 log = logging.getLogger(__name__)
 
-Step: TypeAlias = Literal["form", "plan", "apply"]
+type Step = Literal["form", "plan", "apply"]
 
 #: An installation pulls images.
 _INSTALL_TIMEOUT_S = 1800

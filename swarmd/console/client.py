@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 import copy
 from collections.abc import AsyncIterator, Mapping
-from typing import Any, TypeAlias
+from typing import Any
 from urllib.parse import urlsplit
 
 import aiohttp
@@ -15,7 +15,7 @@ from swarmd.errors import ErrorCode, SwarmError
 from swarmd.model.user import User, UserRole
 from swarmd.old_errors import resolve_code
 
-Json: TypeAlias = dict[str, Any]
+type Json = dict[str, Any]
 
 #: An id or name that is safe in a path.
 ID = "[A-Za-z0-9][A-Za-z0-9_-]{0,127}"

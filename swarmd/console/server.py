@@ -6,7 +6,7 @@ import re
 from collections import Counter
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator
 from functools import partial
-from typing import Any, TypeAlias
+from typing import Any
 
 import msgspec
 from aiohttp import WSMsgType, web
@@ -36,8 +36,8 @@ from swarmd.lib.decoding import UNREADABLE
 from swarmd.model.user import User, UserRole
 from swarmd.old_errors import drop_rpc_prefix
 
-_Call: TypeAlias = Callable[[web.Request, User], Awaitable[object]]
-_Stream: TypeAlias = Callable[[web.Request, User, web.WebSocketResponse], Awaitable[None]]
+type _Call = Callable[[web.Request, User], Awaitable[object]]
+type _Stream = Callable[[web.Request, User, web.WebSocketResponse], Awaitable[None]]
 
 _MAX_BODY_BYTES = 8 << 20
 _MAX_LOGIN_BYTES = 4096

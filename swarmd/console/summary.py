@@ -5,7 +5,6 @@ Every role sees these rows.  They hold no variables, commands, or data of config
 
 from collections import defaultdict
 from collections.abc import Collection, Mapping, Sequence
-from typing import TypeAlias
 
 import msgspec
 
@@ -19,7 +18,7 @@ from swarmd.model.storage.volumes import home_slot
 from swarmd.model.task import NOT_READY, TaskState
 
 #: table → id → row
-Tables: TypeAlias = dict[str, dict[str, Json]]
+type Tables = dict[str, dict[str, Json]]
 
 _MODES = {"ReplicatedJob": "replicated job", "GlobalJob": "global job"}
 

@@ -98,7 +98,7 @@ class FilteredPlane:
         # Each service is replaced by its filtered version, if it has one.
         return replace(
             self._leader_plane,
-            services=tuple(map(self._filtered.get, map(_ID, services), services)),
+            services=tuple(map(self._filtered.get, map(_ID, services), services, strict=True)),
         )
 
     def _update_backends(

@@ -7,7 +7,6 @@ entry.
 import functools
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import TypeAlias, TypeVar
 
 from swarmd.client.http import ApiError, Client, Json, path
 from swarmd.client.planned import PlannedClient
@@ -16,9 +15,8 @@ from swarmd.deploy.revision import Deployment, DeploymentClient
 from swarmd.errors import ErrorCode, PreconditionError, SwarmError
 from swarmd.lib.printable import one_line
 
-_T = TypeVar("_T")
 #: Makes a deployment's writes with this client, and returns the ids of the services that it wrote.
-Write: TypeAlias = Callable[[Client, Messages], list[str]]
+type Write = Callable[[Client, Messages], list[str]]
 
 _MAX_ATTEMPTS = 5
 TOO_LARGE_WARNING = (
@@ -132,7 +130,7 @@ class _HeldMessages:
             show(text)
 
 
-def repeat_while_outdated(attempt: Callable[[], _T], warn: Callable[[str], None]) -> _T:
+def repeat_while_outdated[T](attempt: Callable[[], T], warn: Callable[[str], None]) -> T:
     """Call a function that plans and deploys, and retry it if the stack changed after the plan."""
     attempts_left = _MAX_ATTEMPTS
     while True:

@@ -20,7 +20,7 @@ from collections.abc import (
     Sequence,
 )
 from pathlib import Path
-from typing import Self, TypeVar
+from typing import Self
 from urllib.parse import quote
 
 import msgspec
@@ -78,8 +78,6 @@ _LOADED = re.compile(rf"{DIGEST.pattern}|(?<=Loaded image: )[\w./:-]+")
 _DIGEST_PREFIX = "Digest: "
 _DISCARD_TIMEOUT_S = 5.0
 
-_T = TypeVar("_T")
-
 
 class DockerEngine:
     """Implements `ports.Engine` over a unix socket.  `async with` opens and closes its session."""
@@ -120,7 +118,7 @@ class DockerEngine:
             return msgspec.structs.replace(parsed, containerd_dir=await containerd_dir())
         return parsed
 
-    async def _inspect(self, path: str, read: Callable[[bytes], _T]) -> _T | None:
+    async def _inspect[T](self, path: str, read: Callable[[bytes], T]) -> T | None:
         """Fetch and parse the object at `path`.  Return None if the engine has none."""
         try:
             return read(await self._calls.call("GET", path))

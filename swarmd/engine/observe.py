@@ -6,7 +6,6 @@ fields are optional here, but not in the structs of `ports.engine`.
 """
 
 from collections.abc import Mapping
-from typing import TypeVar
 
 import msgspec
 
@@ -23,8 +22,6 @@ from swarmd.ports import (
 from swarmd.ports.engine import ContainerMount, EngineImage, Exec, Program
 from swarmd.wire.hosts_file import is_hosts_file
 from swarmd.wire.times import parse_rfc3339
-
-S = TypeVar("S")
 
 _NANO = 1_000_000_000
 
@@ -269,7 +266,7 @@ class _Progress(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     error_detail: _Problem = _Problem()
 
 
-def decoded(data: bytes, kind: type[S]) -> S:
+def decoded[S](data: bytes, kind: type[S]) -> S:
     """Decode JSON as `kind`.  Raises EngineError (502) if it does not match."""
     try:
         return msgspec.json.decode(data, type=kind)

@@ -10,7 +10,7 @@ import json
 import re
 import shlex
 from collections.abc import Callable, Iterator, Mapping
-from typing import Any, TypeAlias
+from typing import Any
 
 from swarmd.lib.golang import duration_text, number_text, size_text
 from swarmd.model.history import NetworkSummary, NodeSummary, PayloadSummary
@@ -32,8 +32,8 @@ from swarmd.wire.codec import to_docker
 from swarmd.wire.service import with_defaults
 
 #: Texts by key and item.  The item is empty unless the key holds a list.
-Fields: TypeAlias = Mapping[tuple[str, str], str]
-_FieldEntries: TypeAlias = Iterator[tuple[tuple[str, str], str]]
+type Fields = Mapping[tuple[str, str], str]
+type _FieldEntries = Iterator[tuple[tuple[str, str], str]]
 
 _NANO = 1e9
 #: At least this many consecutive ports are shown as a range.

@@ -5,7 +5,6 @@ other work run.  This module does no I/O.
 """
 
 from collections.abc import Callable, Iterator
-from typing import TypeAlias
 
 import msgspec
 
@@ -25,7 +24,7 @@ _MIN_PREFIX = 8
 _BATCH = 1_000
 
 #: (kind, id) → an object
-Objects: TypeAlias = dict[tuple[str, str], tuple[Subject, Summary]]
+type Objects = dict[tuple[str, str], tuple[Subject, Summary]]
 
 
 class EventQuery(msgspec.Struct, frozen=True, kw_only=True):

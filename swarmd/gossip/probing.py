@@ -5,14 +5,11 @@ so the time to detect a failure is bounded, which it would not be with random pi
 """
 
 from collections.abc import Sequence
-from typing import TypeVar
 
 import msgspec
 
 from swarmd.gossip.messages import GossipMember
 from swarmd.ports import Address, Random, Seconds
-
-T = TypeVar("T")
 
 
 class Probe(msgspec.Struct, kw_only=True):
@@ -69,7 +66,9 @@ class RoundRobin:
         self._remaining.insert(self._random.below(len(self._remaining) + 1), node_id)
 
 
-def some(items: Sequence[T], count: int, random: Random, *, excluding: T | None = None) -> list[T]:
+def some[T](
+    items: Sequence[T], count: int, random: Random, *, excluding: T | None = None
+) -> list[T]:
     """Return a random sample of at most `count` of the distinct `items`, without `excluding`."""
     pool = [item for item in items if item != excluding]
     if len(pool) <= count:

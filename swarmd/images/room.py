@@ -8,13 +8,10 @@ import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Coroutine
 from http import HTTPStatus
-from typing import TypeVar
 
 from swarmd.errors import EngineError, WireError
 from swarmd.lib.golang import size_text
 from swarmd.ports import DiskSpace, Seconds
-
-_T = TypeVar("_T")
 
 #: The reserve: old images are removed to keep this much of a disk free. On a small disk, the
 #: reserve is a tenth of the disk.
@@ -59,7 +56,7 @@ class PullGuard:
         self._measure = measure
         self._free = free
 
-    async def run(self, pull: Callable[[], Coroutine[None, None, _T]]) -> _T:
+    async def run[T](self, pull: Callable[[], Coroutine[None, None, T]]) -> T:
         """Run `pull`, and return its result. Raises EngineError, also if the image does not fit."""
         try:
             space_before = await self._make_room()

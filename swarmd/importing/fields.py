@@ -15,7 +15,7 @@ later call replaces an earlier one.  A field that nobody has marked is reported 
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from enum import StrEnum
-from typing import Any, NamedTuple, TypeAlias
+from typing import Any, NamedTuple
 
 from swarmd.errors import InvalidArgumentError
 
@@ -199,7 +199,7 @@ class Field:
 
 
 #: Maps a path in the input to a path in the Compose service and a function that reads the value.
-Table: TypeAlias = Mapping[str, tuple[str, Callable[[Field], object]]]
+type Table = Mapping[str, tuple[str, Callable[[Field], object]]]
 
 
 def reasons_by_key(reasons: Mapping[str, str]) -> dict[str, str]:

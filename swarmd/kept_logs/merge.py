@@ -7,12 +7,9 @@ import bisect
 import contextlib
 from collections import deque
 from collections.abc import AsyncGenerator, Callable, Iterable
-from typing import Generic, TypeVar
-
-T = TypeVar("T")
 
 
-class Source(Generic[T]):
+class Source[T]:
     """A stream of items in the order of time.
 
     The stream is not read until the merge has reached the timestamp `begins`.
@@ -33,7 +30,7 @@ class Source(Generic[T]):
         return True
 
 
-async def rounds(
+async def rounds[T](
     sources: Iterable[Source[T]], stamp_of: Callable[[T], bytes]
 ) -> AsyncGenerator[list[tuple[Source[T], list[T]]]]:
     """Yield the items in *rounds*, each a list of (source, items) for the next span of time.

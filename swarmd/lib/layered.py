@@ -15,10 +15,7 @@ from collections.abc import (
     ValuesView,
 )
 from itertools import chain, compress, filterfalse, repeat
-from typing import Any, TypeVar
-
-K = TypeVar("K")
-V = TypeVar("V")
+from typing import Any
 
 #: Up to this size, copying a dict costs less than reading through a layer.
 PLAIN_SIZE = 2048
@@ -29,7 +26,7 @@ COMPARED_SIZE = 32
 _ABSENT = object()
 
 
-def fork(table: MutableMapping[K, V]) -> MutableMapping[K, V]:
+def fork[K, V](table: MutableMapping[K, V]) -> MutableMapping[K, V]:
     """Return a writable copy of a table that nobody writes to any more.
 
     It keeps a dict's order.
@@ -40,7 +37,7 @@ def fork(table: MutableMapping[K, V]) -> MutableMapping[K, V]:
     return table.copy()
 
 
-def edited(table: Mapping[K, V], gone: Iterable[K], come: Mapping[K, V]) -> Mapping[K, V]:
+def edited[K, V](table: Mapping[K, V], gone: Iterable[K], come: Mapping[K, V]) -> Mapping[K, V]:
     """Return a copy of the table, with the keys in `gone` removed and the items in `come` then set.
 
     If that changes nothing, the table itself is returned.  Nobody may write to `table` any more.
@@ -63,7 +60,7 @@ def edited(table: Mapping[K, V], gone: Iterable[K], come: Mapping[K, V]) -> Mapp
     return copy
 
 
-def changed_keys(before: Mapping[K, V], after: Mapping[K, V]) -> list[K]:
+def changed_keys[K, V](before: Mapping[K, V], after: Mapping[K, V]) -> list[K]:
     """Return the keys that only one table has, or whose values differ.
 
     This is fast if one table is an `edited` copy of the other.
@@ -76,7 +73,9 @@ def changed_keys(before: Mapping[K, V], after: Mapping[K, V]) -> list[K]:
     if old_base is not new_base:
         old_layers = [_plain(before)]
         new_layers = [_plain(after)]
-    candidates = dict.fromkeys(chain.from_iterable(map(_not_identical, old_layers, new_layers)))
+    candidates = dict.fromkeys(
+        chain.from_iterable(map(_not_identical, old_layers, new_layers, strict=True))
+    )
     return [
         key for key in candidates if _differs(before.get(key, _ABSENT), after.get(key, _ABSENT))
     ]
@@ -86,25 +85,25 @@ def _differs(first: object, other: object) -> bool:
     return first is not other and first != other
 
 
-def _not_identical(old: Mapping[K, object], new: Mapping[K, object]) -> Iterator[K]:
+def _not_identical[K](old: Mapping[K, object], new: Mapping[K, object]) -> Iterator[K]:
     """Return the keys whose value in `new` is another object, and then the keys that `new` lacks."""
     # This is written with iterators that run in C, because a Python loop would be slower.
     old_values = map(old.get, new, repeat(_ABSENT))
-    is_replaced = map(operator.is_not, old_values, new.values())
+    is_replaced = map(operator.is_not, old_values, new.values(), strict=True)
     replaced_keys = compress(new, is_replaced)
     removed_keys = filterfalse(new.__contains__, old)
     return chain(replaced_keys, removed_keys)
 
 
-def _layers(table: Mapping[K, V]) -> tuple[Mapping[K, object], ...]:
+def _layers[K, V](table: Mapping[K, V]) -> tuple[Mapping[K, object], ...]:
     return table.layers if isinstance(table, Layered) else (table, {}, {})
 
 
-def _plain(table: Mapping[K, V]) -> Mapping[K, V]:
+def _plain[K, V](table: Mapping[K, V]) -> Mapping[K, V]:
     return table.merged() if isinstance(table, Layered) else table
 
 
-class Layered(MutableMapping[K, V]):  # noqa: PLW1641 - like a dict, it has no hash
+class Layered[K, V](MutableMapping[K, V]):  # noqa: PLW1641 - like a dict, it has no hash
     """Changes on top of a shared dict, which is never written."""
 
     def __init__(self, base: dict[K, V]) -> None:
@@ -199,14 +198,14 @@ class Layered(MutableMapping[K, V]):  # noqa: PLW1641 - like a dict, it has no h
         )
 
 
-class _Values(ValuesView[V]):
+class _Values[V](ValuesView[V]):
     _mapping: Layered[Any, V]
 
     def __iter__(self) -> Iterator[V]:
         return iter(self._mapping.merged().values())
 
 
-class Members(Set[K]):  # noqa: PLW1641 - a hash would read all members
+class Members[K](Set[K]):  # noqa: PLW1641 - a hash would read all members
     """An immutable set that keeps its order.  Copying it, and comparing its copies, is cheap."""
 
     __slots__ = ("_table",)

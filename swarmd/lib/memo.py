@@ -2,13 +2,9 @@
 
 import weakref
 from collections.abc import Callable
-from typing import Generic, TypeVar
-
-K = TypeVar("K")
-V = TypeVar("V")
 
 
-class Memo(Generic[K, V]):
+class Memo[K, V]:
     """Caches the results of a pure function by the identity of its argument.
 
     Records are shared, immutable and expensive to compare.  A result is kept as long as its

@@ -16,13 +16,11 @@ import asyncio
 import logging
 from collections import Counter
 from collections.abc import Awaitable, Callable
-from typing import TypeVar
 
 from swarmd.lib.backoff import Backoff
 
 log = logging.getLogger(__name__)
 
-_T = TypeVar("_T")
 
 #: A loop counts as crashing if it has crashed this often within `_CRASH_WINDOW_MINUTES`.
 _REPEATED_CRASHES = 3
@@ -90,9 +88,9 @@ async def supervise(
         await asyncio.sleep(backoff.next_s())
 
 
-async def convert_bugs(
-    work: Awaitable[_T], into: Callable[[str], Exception], *expected: type[Exception]
-) -> _T:
+async def convert_bugs[T](
+    work: Awaitable[T], into: Callable[[str], Exception], *expected: type[Exception]
+) -> T:
     """Await one operation, and raise `into(text)` for any exception that is not `expected`.
 
     The operation then fails in its usual way.  Otherwise its loop would crash, take the other

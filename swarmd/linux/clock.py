@@ -7,11 +7,8 @@ import secrets
 import time
 from collections.abc import Sequence
 from pathlib import Path
-from typing import TypeVar
 
 from swarmd.ports import Seconds, Timestamp
-
-T = TypeVar("T")
 
 _BOOT = Path("/proc/sys/kernel/random/boot_id")
 
@@ -46,7 +43,7 @@ class SystemRandom:
         """Return an integer in [0, count)."""
         return secrets.randbelow(count)
 
-    def shuffled(self, items: Sequence[T]) -> list[T]:
+    def shuffled[T](self, items: Sequence[T]) -> list[T]:
         """Return the items as a new list, in a random order."""
         return self._source.sample(items, len(items))
 

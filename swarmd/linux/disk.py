@@ -12,13 +12,10 @@ import os
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, suppress
 from pathlib import Path
-from typing import TypeVar
 
 from swarmd.errors import StateError
 from swarmd.linux.thread import CallThread
 from swarmd.ports.disk import FOLDERS
-
-T = TypeVar("T")
 
 #: This folder belongs to `log_files`.  It may have thousands of files, so listings skip it.
 LOGS_FOLDER = "task-logs"
@@ -91,7 +88,7 @@ class FileDisk:
         _sync_folder(path.parent)
         return OpenFile(descriptor)
 
-    async def run(self, call: Callable[[], T]) -> T:
+    async def run[T](self, call: Callable[[], T]) -> T:
         """Run blocking calls off the loop, one at a time, in the order they were given.
 
         Cancelling the caller does not stop the call.  It finishes, and its result is dropped.

@@ -18,12 +18,9 @@ from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
-from typing import TypeVar
 
 from swarmd.linux.mounts import is_memory, mount_memory, unmount
 from swarmd.ports import MemoryFile
-
-T = TypeVar("T")
 
 _OPEN_FOLDER = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
 _OPEN_FILE = os.O_RDONLY | os.O_NOFOLLOW | os.O_CLOEXEC
@@ -95,7 +92,7 @@ class MountedFiles:
         """Finish pending calls; the files stay.  Blocks."""
         self._thread.shutdown()
 
-    async def run(self, call: Callable[[], T]) -> T:
+    async def run[T](self, call: Callable[[], T]) -> T:
         """See `MemoryFiles`."""
         return await asyncio.get_running_loop().run_in_executor(self._thread, call)
 

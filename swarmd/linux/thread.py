@@ -9,9 +9,8 @@ import contextlib
 import queue
 import threading
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 
-T = TypeVar("T")
 #: This type has a name because an inner function's annotations are evaluated on each outer call.
 _Settle = Callable[[Any], object]
 
@@ -26,7 +25,7 @@ class CallThread:
         self._thread = threading.Thread(target=self._work, name=name, daemon=True)
         self._thread.start()
 
-    def run(self, call: Callable[[], T]) -> asyncio.Future[T]:
+    def run[T](self, call: Callable[[], T]) -> asyncio.Future[T]:
         """Queue a call.  Without `skips_cancelled`, it runs even if the future is cancelled."""
         assert self._thread.is_alive(), "closed"
         future: asyncio.Future[T] = asyncio.get_running_loop().create_future()
@@ -50,7 +49,7 @@ class CallThread:
             del job, call, future  # They may hold a snapshot or a key.
 
 
-def _call(call: Callable[[], T], future: asyncio.Future[T]) -> None:
+def _call[T](call: Callable[[], T], future: asyncio.Future[T]) -> None:
     def answer(settle: _Settle, outcome: object) -> None:
         with contextlib.suppress(RuntimeError):  # If the loop is closed, nobody waits.
             future.get_loop().call_soon_threadsafe(lambda: future.done() or settle(outcome))
@@ -61,7 +60,7 @@ def _call(call: Callable[[], T], future: asyncio.Future[T]) -> None:
         answer(future.set_exception, error)
 
 
-async def run_in_new_thread(name: str, call: Callable[[], T]) -> T:
+async def run_in_new_thread[T](name: str, call: Callable[[], T]) -> T:
     """Run a call in its own thread, where a hang blocks neither other calls nor the daemon's exit."""
     thread = CallThread(name)
     try:

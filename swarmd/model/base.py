@@ -10,7 +10,6 @@ with a default is left out while it has it.
 """
 
 from collections.abc import Mapping
-from typing import TypeVar
 
 import msgspec
 
@@ -47,8 +46,6 @@ def docker_name(name: str) -> str:
 class Record(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, rename=docker_name):
     """A frozen struct.  Two records are equal when all their fields are."""
 
-
-R = TypeVar("R", bound=msgspec.Struct)
 
 #: A mapping of strings that nobody changes.
 Labels = Mapping[str, str]

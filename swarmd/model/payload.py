@@ -8,7 +8,7 @@ as a spec refers to it.
 
 import hmac
 from collections.abc import Iterator, Mapping
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 import msgspec
 
@@ -70,7 +70,7 @@ class Config(Record, frozen=True, kw_only=True):
         return f"Config({self.id}, {self.spec.name}, revision {self.revision})"
 
 
-Payload: TypeAlias = Secret | Config
+type Payload = Secret | Config
 
 
 class PayloadReference(NamedTuple):

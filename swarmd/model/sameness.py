@@ -9,7 +9,6 @@ the restart policy, the endpoint mode and most changes of the ports in the routi
 """
 
 from collections.abc import Callable, Iterable
-from typing import TypeVar
 
 import msgspec
 
@@ -39,8 +38,6 @@ from swarmd.model.spec import (
     TmpfsOptions,
     VolumeOptions,
 )
-
-T = TypeVar("T")
 
 
 def is_equivalent(old: ServiceSpec, new: ServiceSpec) -> bool:
@@ -253,5 +250,5 @@ def _sort_endpoint(endpoint: EndpointSpec) -> EndpointSpec:
     )
 
 
-def _sorted_tuple(items: Iterable[T], key: Callable[[T], str]) -> tuple[T, ...]:
+def _sorted_tuple[T](items: Iterable[T], key: Callable[[T], str]) -> tuple[T, ...]:
     return tuple(sorted(items, key=key))

@@ -8,7 +8,6 @@ import ipaddress
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
-from types import MappingProxyType
 
 import msgspec
 
@@ -118,7 +117,7 @@ def resolve(
     advertise: str,
     default_advertise: str,
     system: Interfaces,
-    first: Interfaces = MappingProxyType({}),
+    first: Interfaces = frozendict(),
 ) -> tuple[Address, Address]:
     """Return the listen and the advertised address, both with a port.  Raises BadRequestError.
 

@@ -2,12 +2,12 @@
 
 import re
 from collections.abc import Mapping
-from typing import Literal, TypeAlias
+from typing import Literal
 
 import msgspec
 
 #: "other" is a socket, a missing path, a part of the system, or a volume with a driver or options.
-Content: TypeAlias = Literal["files", "empty", "file", "other"]
+type Content = Literal["files", "empty", "file", "other"]
 MAX_WRITTEN_DIRECTORIES = 6
 
 

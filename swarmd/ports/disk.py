@@ -2,9 +2,7 @@
 
 import errno
 from collections.abc import Callable, Sequence
-from typing import Protocol, TypeVar
-
-T = TypeVar("T")
+from typing import Protocol
 
 RAFT_FOLDER = "raft/"
 AGENT_FOLDER = "agent/"
@@ -80,6 +78,6 @@ class Disk(Protocol):
         """Open for reading and writing, created empty if absent."""
         ...
 
-    async def run(self, call: Callable[[], T]) -> T:
+    async def run[T](self, call: Callable[[], T]) -> T:
         """Run blocking calls off the loop, one at a time, in the order they were given."""
         ...

@@ -1,11 +1,9 @@
 """Files that containers can read and that never reach a disk."""
 
 from collections.abc import Callable, Sequence
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 import msgspec
-
-T = TypeVar("T")
 
 
 class MemoryFile(msgspec.Struct, frozen=True, kw_only=True):
@@ -59,7 +57,7 @@ class MemoryFiles(Protocol):
         """Remove a folder.  A missing folder is no error."""
         ...
 
-    async def run(self, call: Callable[[], T]) -> T:
+    async def run[T](self, call: Callable[[], T]) -> T:
         """Run a slow, blocking call off the event loop."""
         ...
 

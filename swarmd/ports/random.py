@@ -1,9 +1,7 @@
 """Randomness: for choices and for ids that nobody can guess."""
 
 from collections.abc import Sequence
-from typing import Protocol, TypeVar
-
-T = TypeVar("T")
+from typing import Protocol
 
 
 class Random(Protocol):
@@ -17,7 +15,7 @@ class Random(Protocol):
         """Return an integer in [0, count)."""
         ...
 
-    def shuffled(self, items: Sequence[T]) -> list[T]:
+    def shuffled[T](self, items: Sequence[T]) -> list[T]:
         """Return the items in a random order."""
         ...
 

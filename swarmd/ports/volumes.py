@@ -9,18 +9,17 @@ Every method raises ProgramError, whose message says what to do, or OSError.
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import AbstractContextManager
 from enum import StrEnum
-from typing import Protocol, TypeAlias, TypeVar
+from typing import Protocol
 
 import msgspec
 
 from swarmd.ports.clock import Timestamp
 from swarmd.ports.network import Connection
 
-_T = TypeVar("_T")
 #: The prefixes of the extended attributes that imports and exports keep.  Others belong to a host.
 ARCHIVED_ATTRIBUTES = ("user.", "security.capability", "system.posix_acl_")
 #: Called with the bytes that are done so far.
-Progress: TypeAlias = Callable[[int], None]
+type Progress = Callable[[int], None]
 
 
 class FolderKind(StrEnum):
@@ -137,7 +136,7 @@ class VolumeFiles(Protocol):
         """
         ...
 
-    async def edit(self, paths: Sequence[str], work: Callable[..., _T]) -> _T:
+    async def edit[T](self, paths: Sequence[str], work: Callable[..., T]) -> T:
         """Call `work` with a `Tree` of each volume, and return its result.
 
         Such calls run one at a time, and cannot be cancelled.
@@ -265,7 +264,7 @@ class Command(msgspec.Struct, frozen=True, kw_only=True):
 
 
 #: What is saved: volumes of one engine by their paths, a command's output, or these bytes.
-Content: TypeAlias = tuple[str, ...] | Command | bytes | AsyncIterator[bytes]
+type Content = tuple[str, ...] | Command | bytes | AsyncIterator[bytes]
 
 
 class Archive(Protocol):

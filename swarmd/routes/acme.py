@@ -8,7 +8,6 @@ import secrets
 import socket
 from collections.abc import Callable
 from types import ModuleType
-from typing import TypeVar
 
 import aiohttp
 
@@ -17,7 +16,6 @@ from swarmd.ports import Seconds
 from swarmd.ports.acme import CHALLENGE_PATH, Account
 from swarmd.routes.dns_zones import LexiconZones
 
-T = TypeVar("T")
 _PROBE_TIMEOUT_S: Seconds = 5.0
 _MAX_ADDRESSES = 16
 
@@ -128,7 +126,7 @@ async def _resolve_addresses(host: str) -> list[str]:
     return list(addresses)[:_MAX_ADDRESSES]
 
 
-async def _in_thread(call: Callable[[ModuleType], T]) -> T:
+async def _in_thread[T](call: Callable[[ModuleType], T]) -> T:
     def run() -> T:
         from swarmd.routes import acme_calls  # noqa: PLC0415 - slow to import, and seldom used
 

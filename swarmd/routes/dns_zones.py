@@ -8,7 +8,7 @@ import asyncio
 import os
 from collections.abc import Callable, Mapping, Sequence
 from types import ModuleType
-from typing import Literal, TypeVar
+from typing import Literal
 
 import msgspec
 
@@ -20,7 +20,6 @@ from swarmd.ports import Seconds
 from swarmd.ports.acme import AcmeError
 from swarmd.ports.dns_zones import DnsProvider, NameFacts, TxtRecord
 
-_T = TypeVar("_T")
 _PROVIDER_TIMEOUT_S: Seconds = 60.0
 _ENVIRONMENT = {
     # Otherwise lexicon downloads the public suffix list, and caches it in root's home.
@@ -75,8 +74,8 @@ class LexiconZones:
         await _call_provider(ProviderCall("remove", provider, record))
 
 
-async def _query(call: Callable[[ModuleType], _T]) -> _T:
-    def run() -> _T:
+async def _query[T](call: Callable[[ModuleType], T]) -> T:
+    def run() -> T:
         from swarmd.routes import dns_queries  # noqa: PLC0415 - slow to import, and seldom used
 
         return call(dns_queries)

@@ -4,9 +4,6 @@ The size is limited because nodes get the table as one message.
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
-from typing import TypeVar
-
-_Key = TypeVar("_Key")
 
 #: A message has at most 16 MiB.  The rest is for certificates that change meanwhile.
 TABLE_BYTES = 12 << 20
@@ -14,7 +11,9 @@ TABLE_BYTES = 12 << 20
 NAMES_BYTES = 1 << 20
 
 
-def left_out(stacks: Mapping[str, Mapping[_Key, int]], free: int = TABLE_BYTES) -> Iterator[_Key]:
+def left_out[Key](
+    stacks: Mapping[str, Mapping[Key, int]], free: int = TABLE_BYTES
+) -> Iterator[Key]:
     """Yield the hosts for which there is no room.
 
     `stacks` maps each stack to the sizes of its hosts, oldest first.  Each stack is guaranteed an

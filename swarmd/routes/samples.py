@@ -6,7 +6,6 @@ between two readings, and neither a new leader nor a restart of swarmd counts a 
 """
 
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
-from typing import TypeVar
 
 from swarmd.model.ids import NodeID
 from swarmd.model.node import Node
@@ -37,8 +36,6 @@ _MAX_ANSWER_BYTES = {
     methods.FAILED_REQUESTS: 4 << 20,
     methods.CHECK_FLOATING: 4 << 10,
 }
-
-_Answer = TypeVar("_Answer")
 
 
 async def read_samples(
@@ -80,14 +77,14 @@ class ProxyCalls:
         self._peers = peers
         self._here = here
 
-    async def ask(
+    async def ask[Answer](
         self,
         view: View,
         node_ids: Collection[NodeID],
         method: str,
         payload: bytes,
-        type_: type[_Answer],
-    ) -> dict[NodeID, _Answer]:
+        type_: type[Answer],
+    ) -> dict[NodeID, Answer]:
         """Return the answers of those nodes that are ready, know the call, and reply in time."""
         answers = {}
 

@@ -5,29 +5,26 @@ However many callers there are, they leave the proxy time for the leader's own q
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from typing import Generic, TypeVar
 
 from swarmd.ports import Seconds
 
 #: The pause between the end of one reading and the start of the next.
 _PAUSE_S: Seconds = 0.1
 
-_Result = TypeVar("_Result")
 
-
-class SharedReading(Generic[_Result]):
+class SharedReading[Result]:
     """Runs one reading at a time.  If it fails or is cancelled, the next caller begins another."""
 
-    def __init__(self, read: Callable[[], Awaitable[_Result]]) -> None:
+    def __init__(self, read: Callable[[], Awaitable[Result]]) -> None:
         self._read = read
         self._turn = asyncio.Lock()
         #: how many readings have begun
         self._count = 0
         #: the number and the result of the last one that succeeded
-        self._last: tuple[int, _Result] | None = None
+        self._last: tuple[int, Result] | None = None
         self._next_at: Seconds = 0
 
-    async def read(self) -> _Result:
+    async def read(self) -> Result:
         """Return the result of a reading that began after this call, so it lacks no earlier request."""
         begun_before = self._count
         clock = asyncio.get_running_loop().time

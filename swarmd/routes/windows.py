@@ -7,7 +7,7 @@ memory, so counting causes no writes.
 
 from collections.abc import Iterable, Sequence
 from heapq import nlargest
-from typing import Annotated, TypeVar
+from typing import Annotated
 
 import msgspec
 
@@ -33,8 +33,6 @@ _MAX_REPORT_ROUTES = 4096
 _LIST_HEADER_BYTES = 5
 #: Stands for all clients that have no entry of their own.
 OTHER_CLIENTS = -1
-
-_Key = TypeVar("_Key")
 
 
 class Cause(msgspec.Struct, frozen=True, array_like=True, gc=False):
@@ -108,7 +106,7 @@ def sum_steps(steps: Iterable[Step]) -> Summary:
     return total
 
 
-def _add_tallies(sums: dict[_Key, Tally], more: dict[_Key, Tally]) -> None:
+def _add_tallies[Key](sums: dict[Key, Tally], more: dict[Key, Tally]) -> None:
     for key, tally in more.items():
         sums[key] = sums[key] + tally if key in sums else tally
 

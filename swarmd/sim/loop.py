@@ -12,9 +12,7 @@ from collections import deque
 from collections.abc import Callable, Coroutine, Generator, Mapping
 from contextvars import Context, ContextVar
 from random import Random
-from typing import Any, TypeVar
-
-T = TypeVar("T")
+from typing import Any
 
 #: The name of the host whose daemon is running; empty for the clients and the checks.
 RUNNING_HOST = ContextVar("RUNNING_HOST", default="")
@@ -28,7 +26,7 @@ class DeadlockError(RuntimeError):
     """All tasks are waiting, and no timer is left to wake one."""
 
 
-class _Task(asyncio.Task[T]):
+class _Task[T](asyncio.Task[T]):
     """A task that hashes alike in every run of a seed."""
 
     def __init__(self, sequence: int, coro: Any, **more: Any) -> None:
@@ -45,7 +43,7 @@ class _Task(asyncio.Task[T]):
         return self is other
 
 
-class _Future(asyncio.Future[T]):
+class _Future[T](asyncio.Future[T]):
     """A future that hashes alike in every run of a seed."""
 
     sequence = 0
@@ -126,7 +124,7 @@ class SimLoop(asyncio.SelectorEventLoop):
         future.sequence = self._sequence
         return future
 
-    def _new_task(
+    def _new_task[T](
         self,
         loop: asyncio.AbstractEventLoop,
         coro: Generator[Any, None, T] | Coroutine[Any, Any, T],

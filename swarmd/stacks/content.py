@@ -5,7 +5,7 @@ A *revision* is a numbered snapshot of a stack's services, networks, secrets and
 """
 
 from collections.abc import Iterable, Iterator, Mapping
-from typing import Any, NamedTuple, TypeAlias
+from typing import Any, NamedTuple
 
 from swarmd.errors import NotFoundError
 from swarmd.model.deployment.stack import StackObject, StackRevision
@@ -34,8 +34,8 @@ AUTOMATIC_ROLLBACK = "automatic rollback"
 ROLLBACK = "rollback"
 
 #: The kind and name of an object.
-Key: TypeAlias = tuple[str, str]
-Content: TypeAlias = Mapping[Key, StackObject]
+type Key = tuple[str, str]
+type Content = Mapping[Key, StackObject]
 
 
 class Live(NamedTuple):

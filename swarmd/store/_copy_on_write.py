@@ -1,15 +1,9 @@
 """The base class of `Tables`, which copies a table that other views share before changing it."""
 
 from collections.abc import MutableMapping
-from typing import TypeVar
 
 from swarmd.lib.layered import fork
 from swarmd.store.view import View
-
-K = TypeVar("K")
-V = TypeVar("V")
-B = TypeVar("B")
-_Key = TypeVar("_Key", bound=str | tuple[str, int] | tuple[str, str])
 
 #: A shared table is usually not copied whole, but gets a layer of changes on top (`lib.layered`).
 #: These tables are the exceptions.  Deleted records stay in memory below a layer, and they may hold
@@ -52,7 +46,7 @@ class CopyOnWrite(View):
                 setattr(self, name, table.copy() if name in _COPIED_WHOLE else fork(table))
                 self._unshared.add(name)
 
-    def _unshare_inner(self, table: MutableMapping[K, dict[B, V]], key: K) -> dict[B, V]:
+    def _unshare_inner[K, B, V](self, table: MutableMapping[K, dict[B, V]], key: K) -> dict[B, V]:
         """Return the inner mapping of `key`, copying it first if it may be shared."""
         inner_key = (id(table), key)
         if inner_key not in self._unshared_inner:
@@ -60,19 +54,19 @@ class CopyOnWrite(View):
             self._unshared_inner.add(inner_key)
         return table[key]
 
-    def _remove_inner(self, table: MutableMapping[K, dict[B, V]], key: K, item: B) -> None:
+    def _remove_inner[K, B, V](self, table: MutableMapping[K, dict[B, V]], key: K, item: B) -> None:
         """Remove `item` from the inner mapping of `key`, and drop that mapping if it is empty."""
         inner = self._unshare_inner(table, key)
         inner.pop(item, None)
         if not inner:
             self._drop_inner(table, key)
 
-    def _drop_inner(self, table: MutableMapping[K, dict[B, V]], key: K) -> None:
+    def _drop_inner[K, B, V](self, table: MutableMapping[K, dict[B, V]], key: K) -> None:
         del table[key]
         self._unshared_inner.discard((id(table), key))
 
-    def _reindex(
-        self, index: MutableMapping[_Key, dict[B, None]], item: B, old: set[_Key], new: set[_Key]
+    def _reindex[Key: str | tuple[str, int] | tuple[str, str], B](
+        self, index: MutableMapping[Key, dict[B, None]], item: B, old: set[Key], new: set[Key]
     ) -> None:
         """Move an item from the `old` keys of an index to the `new` ones."""
         for key in sorted(old ^ new):

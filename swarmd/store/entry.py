@@ -9,7 +9,6 @@ error.
 
 from collections.abc import Iterable, Sequence
 from enum import StrEnum
-from typing import TypeVar
 
 import msgspec
 
@@ -292,7 +291,6 @@ Put = (
     | PutBinding
 )
 Change = Put | PatchTask | Delete
-C = TypeVar("C", bound=Change)
 #: Changes whose records are sealed with a key of their own.
 _SEALED = (PutSecret, PutPlan, PutCertificate, PutLogin, PutReceiver)
 Sealed = Secret | SavedPlan | Certificate | Login | Receiver
@@ -419,7 +417,7 @@ def keys_of(changes: Iterable[Change]) -> Keys:
     }
 
 
-def _replace_keys(changes: tuple[C, ...], keys: Keys) -> tuple[C, ...]:
+def _replace_keys[C: Change](changes: tuple[C, ...], keys: Keys) -> tuple[C, ...]:
     """Return the changes with each sealed record's key taken from `keys`.
 
     A key that is missing there, as after its destruction, becomes empty.

@@ -6,7 +6,6 @@ remove `A`.
 
 from collections.abc import Callable, Iterable, Sequence
 from itertools import filterfalse
-from typing import TypeVar
 
 from swarmd.errors import AmbiguousError, InvalidArgumentError, NotFoundError
 from swarmd.lib.advice import NextStep, chain_steps
@@ -24,8 +23,6 @@ from swarmd.store.entry import Kind
 from swarmd.store.marks import MANAGING, with_name
 from swarmd.store.rows import ROW_OF
 from swarmd.store.view import View
-
-T = TypeVar("T", Node, Service, Network, Secret, Config)
 
 
 def find_service(view: View, reference: str) -> Service:
@@ -184,7 +181,7 @@ def _has_container(task: Task, prefix: str) -> bool:
     return container is not None and bool(prefix) and container.container_id.startswith(prefix)
 
 
-def _find(
+def _find[T: (Node, Service, Network, Secret, Config)](
     view: View, kind: Kind, reference: str, by_id: Callable[[str], T | None], items: Iterable[T]
 ) -> T:
     """Resolve a reference as a full id, then as an exact name, then as an id prefix."""
@@ -199,7 +196,9 @@ def _find(
     return found
 
 
-def _check_short_name(view: View, kind: Kind, reference: str, found: T, items: Iterable[T]) -> None:
+def _check_short_name[T: (Node, Service, Network, Secret, Config)](
+    view: View, kind: Kind, reference: str, found: T, items: Iterable[T]
+) -> None:
     """Refuse an id prefix that a stack also uses as a short name.
 
     A name such as `db` is the beginning of one id in 1,296.
@@ -221,7 +220,9 @@ def _name_of(item: Node | Service | Network | Secret | Config) -> str:
     return item.name if isinstance(item, Service) else item.spec.name
 
 
-def _find_by_prefix(kind: Kind, reference: str, items: Iterable[T]) -> T:
+def _find_by_prefix[T: (Node, Service, Network, Secret, Config)](
+    kind: Kind, reference: str, items: Iterable[T]
+) -> T:
     """Return the only item with this id prefix.  Raises AmbiguousError, NotFoundError."""
     matches = [item for item in items if reference and item.id.startswith(reference)]
     if len(matches) > 1:

@@ -7,7 +7,6 @@ dropped when the log exceeds its size or its age.
 
 import zlib
 from collections.abc import Iterable, Iterator
-from typing import TypeAlias
 
 import msgspec
 
@@ -37,7 +36,7 @@ ALL_NODES_STATUS_BYTES = 48 << 10
 _ARRAY_HEADER_BYTES = 5
 
 #: A linked list of encoded events, newest first.
-_Tail: TypeAlias = "tuple[bytes, _Tail] | None"
+type _Tail = tuple[bytes, _Tail] | None
 
 
 class Chunk(msgspec.Struct, frozen=True, array_like=True, gc=False):

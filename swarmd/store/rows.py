@@ -7,7 +7,7 @@ to record events, and by the simulator's checks.  A new kind needs a row here an
 
 from collections.abc import Callable, Iterable
 from operator import attrgetter
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -54,10 +54,8 @@ from swarmd.store.entry import (
 from swarmd.store.tables import Tables
 from swarmd.store.view import View
 
-R = TypeVar("R", bound=msgspec.Struct)
 
-
-class Row(msgspec.Struct, Generic[R], frozen=True, kw_only=True):
+class Row[R: msgspec.Struct](msgspec.Struct, frozen=True, kw_only=True):
     """How to find, list, write and delete one kind of object."""
 
     kind: Kind

@@ -11,7 +11,7 @@ import contextlib
 import itertools
 import logging
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from swarmd.errors import (
     InvalidArgumentError,
@@ -47,7 +47,6 @@ from swarmd.store.view import View
 
 log = logging.getLogger(__name__)
 
-T = TypeVar("T")
 
 #: The maximum number of writes in a batch.
 BATCH_WRITES = 256
@@ -447,7 +446,7 @@ class Store:
         return Version(int.from_bytes(await raft.propose(command), "big"))
 
 
-def _decode_or_stop(read: Callable[[], T]) -> T:
+def _decode_or_stop[T](read: Callable[[], T]) -> T:
     """Call `read`, and turn a WireError into a StateError, which stops the Raft member."""
     try:
         return read()

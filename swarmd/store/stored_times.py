@@ -174,6 +174,8 @@ def _list_nested_fields(kind: Any) -> list[str]:
 
 def _holds_times(annotation: Any) -> bool:
     """Return whether a type contains a struct with time fields, at any depth."""
+    if isinstance(annotation, typing.TypeAliasType):
+        return _holds_times(annotation.__value__)
     if isinstance(annotation, type) and issubclass(annotation, msgspec.Struct):
         return bool(_list_time_fields(annotation) or _list_nested_fields(annotation))
     return any(map(_holds_times, typing.get_args(annotation)))

@@ -13,7 +13,7 @@ from collections import OrderedDict
 from collections.abc import Callable, Collection, Iterator, Mapping, MutableMapping
 from itertools import compress, filterfalse, islice
 from operator import attrgetter
-from typing import NamedTuple, TypeVar, cast
+from typing import NamedTuple, cast
 
 from msgspec.structs import replace
 
@@ -51,9 +51,6 @@ from swarmd.model.task import Task
 from swarmd.ports import Timestamp
 from swarmd.store.history import NO_OBJECT_HISTORY, NO_TASK_HISTORY
 from swarmd.store.usage import UNUSED, NodeUsage
-
-T = TypeVar("T")
-_V = TypeVar("_V", bound="View")
 
 #: A version of a service's spec.
 SpecKey = tuple[ServiceID, Version]
@@ -472,7 +469,7 @@ class View:
         """Return the tasks by service id, removed services included."""
         return self._tasks
 
-    def derived(self, service_id: ServiceID, make: Callable[[], T]) -> T:
+    def derived[T](self, service_id: ServiceID, make: Callable[[], T]) -> T:
         """Return the result of `make`, cached until one of the service's tasks is written.
 
         There is one cached value per service: the first caller's.
@@ -513,7 +510,7 @@ class View:
         """Return the recently answered requests and the indexes of their entries, oldest first."""
         return self._results
 
-    def shown_to(self, other: _V) -> _V:
+    def shown_to[V: View](self, other: V) -> V:
         """Share all tables with `other`, without copying, and return it."""
         other.__dict__ = vars(self) | {"_derived": {}}
         self._mark_shared()

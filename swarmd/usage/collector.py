@@ -7,7 +7,6 @@ asks the samplers of all nodes for their results.
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from typing import TypeVar
 
 import msgspec
 
@@ -31,7 +30,6 @@ from swarmd.wire.packed import pack, unpack
 
 CollectUsage = Callable[[View], Awaitable[Usage]]
 
-T = TypeVar("T")
 
 #: The interval between samples.
 SAMPLE_S: Seconds = 5.0
@@ -205,7 +203,7 @@ class Collector:
         await self._collect(view, service_id.encode(), Series, add)
         return total, answered
 
-    async def _collect(
+    async def _collect[T](
         self, view: View, question: bytes, type_: type[T], take: Callable[[NodeID, T], None]
     ) -> None:
         async def ask(node: Node) -> None:

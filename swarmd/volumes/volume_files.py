@@ -19,7 +19,6 @@ import tempfile
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import TypeVar
 
 from swarmd.errors import ProgramError
 from swarmd.linux import programs
@@ -34,7 +33,6 @@ from swarmd.model.storage.writers import is_within
 from swarmd.ports import Connection, Timestamp
 from swarmd.ports.volumes import FolderKind, Progress
 
-_T = TypeVar("_T")
 _CONFIG = b"""
 log file = /dev/null
 reverse lookup = no
@@ -235,7 +233,7 @@ class HostVolumeFiles:
         await tar.unpack(path, chunks)
         await self.sync(path)
 
-    async def edit(self, paths: Sequence[str], work: Callable[..., _T]) -> _T:
+    async def edit[T](self, paths: Sequence[str], work: Callable[..., T]) -> T:
         """See `VolumeFiles`."""
         return await asyncio.to_thread(run_with_trees, paths, work)
 

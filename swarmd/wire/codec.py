@@ -8,7 +8,7 @@ in the defaults that Docker shows and records omit.
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from enum import Enum
 from functools import lru_cache
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 import msgspec
 from msgspec import inspect
@@ -35,8 +35,6 @@ from swarmd.model.spec import (
     UpdateConfig,
     UpdateOrder,
 )
-
-R = TypeVar("R", bound=msgspec.Struct)
 
 #: Docker's error message for an unknown value of each enumeration.
 _UNKNOWN_VALUE_ERRORS: Mapping[type[Enum], str] = {
@@ -104,7 +102,7 @@ def _check_numbers(values: Iterable[Any]) -> None:
             raise msgspec.DecodeError("a number does not fit into 64 bits")
 
 
-def decode(body: bytes, kind: type[R]) -> R:
+def decode[R: msgspec.Struct](body: bytes, kind: type[R]) -> R:
     """Decode a request's body into a record.
 
     Raises msgspec.DecodeError if the JSON does not fit, and BadRequestError for an unknown value of
@@ -113,7 +111,7 @@ def decode(body: bytes, kind: type[R]) -> R:
     return convert(parse(body), kind)
 
 
-def convert(value: Any, kind: type[R]) -> R:
+def convert[R: msgspec.Struct](value: Any, kind: type[R]) -> R:
     """Convert Python's own types into a record.  Raises as `decode` does."""
     return msgspec.convert(canonical(value, kind), kind)
 

@@ -13,7 +13,6 @@ Source: moby daemon/cluster/executor/container/container.go.
 """
 
 from collections.abc import Mapping, Sequence
-from types import MappingProxyType
 
 import msgspec
 
@@ -159,7 +158,7 @@ def container_request(  # noqa: PLR0913 - all that a container depends on
     image: str = "",
     files_at: str = "",
     hosts_at: str = "",
-    secrets: Mapping[str, bytes] = MappingProxyType({}),
+    secrets: Mapping[str, bytes] = frozendict(),
 ) -> ContainerRequest:
     """Return the requests that create a task's container.
 

@@ -5,14 +5,13 @@ All problems are reported at once.  Source: moby api/types/network/ipam.go (Vali
 
 import ipaddress
 from collections.abc import Iterator, Sequence
-from typing import TypeAlias
 
 import msgspec
 
 from swarmd.errors import BadRequestError
 from swarmd.model.network import IPAMConfig
 
-_Network: TypeAlias = ipaddress.IPv4Network | ipaddress.IPv6Network
+type _Network = ipaddress.IPv4Network | ipaddress.IPv6Network
 
 
 class Subnet(msgspec.Struct, frozen=True):

@@ -7,7 +7,6 @@ Source: moby api/types/network, api/types/swarm/network.go, daemon/cluster/conve
 
 import ipaddress
 from collections.abc import Iterable, Mapping, Sequence
-from types import MappingProxyType
 from typing import Any
 
 import msgspec
@@ -150,7 +149,7 @@ def _options(network: Network) -> Labels | None:
     return {**allocated, **network.spec.options}
 
 
-_NO_MEMBERS: Mapping[str, Any] = MappingProxyType({})
+_NO_MEMBERS: Mapping[str, Any] = frozendict()
 
 
 def encode(

@@ -1,13 +1,9 @@
 """Encodes and decodes typed msgpack; every decoding failure is a WireError."""
 
-from typing import TypeVar
-
 import msgspec
 
 from swarmd.errors import WireError
 from swarmd.lib.decoding import UNREADABLE
-
-T = TypeVar("T")
 
 
 def pack(value: object) -> bytes:
@@ -15,7 +11,7 @@ def pack(value: object) -> bytes:
     return msgspec.msgpack.encode(value)
 
 
-def unpack(data: bytes, type_: type[T]) -> T:
+def unpack[T](data: bytes, type_: type[T]) -> T:
     """Decode msgpack as `type_`.  Raises WireError naming the type."""
     try:
         return msgspec.msgpack.decode(data, type=type_)

@@ -10,15 +10,13 @@ checksum the node did not list.  So neither side needs to know what an earlier l
 """
 
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Annotated, Generic, TypeVar
+from typing import Annotated
 
 from msgspec import Meta
 from msgspec.structs import replace
 
 from swarmd.model.base import Record
 from swarmd.model.networking.dataplane_delta import DIGESTS, Part, PlaneChange, gone
-
-T = TypeVar("T")
 
 #: The number of shards of one network.  More would lengthen each request, and fewer would lengthen
 #: the answer for each changed part.
@@ -35,7 +33,7 @@ class PlaneRequest(Record, frozen=True, kw_only=True):
     shards: Annotated[tuple[int, ...], Meta(max_length=MOST_SHARDS)]
 
 
-class Shards(Generic[T]):
+class Shards[T]:
     """Groups the parts of a data plane, or their encodings, into shards."""
 
     def __init__(self) -> None:

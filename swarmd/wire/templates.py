@@ -14,7 +14,6 @@ Source: swarmkit template/context.go and template/expand.go; option missingkey=e
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from types import MappingProxyType
 
 from swarmd.errors import InvalidArgumentError
 from swarmd.lib import gotemplate
@@ -198,8 +197,8 @@ def _ordinal(*values: object) -> str:
     return str(int(slot) - 1)
 
 
-_JOIN: Mapping[str, Function] = MappingProxyType({"join": Function(_join, (), "any")})
-_SPEC_FUNCTIONS = MappingProxyType({**_JOIN, "ordinal": Function(_ordinal, (), "any")})
+_JOIN: Mapping[str, Function] = frozendict({"join": Function(_join, (), "any")})
+_SPEC_FUNCTIONS = frozendict({**_JOIN, "ordinal": Function(_ordinal, (), "any")})
 
 
 class _References:

@@ -15,7 +15,7 @@ import subprocess
 import sys
 from collections.abc import Callable, Mapping
 from pathlib import Path
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from tests.real.polling import attempts
 from tests.real.single_engine import DOCKER
@@ -27,7 +27,6 @@ from tools.lab.waits import stretch
 CLI_29 = Path(__file__).parents[2] / ".cli" / "bin" / "docker"
 _COMMAND_S = 120.0
 _SETTLE_S = 60.0
-T = TypeVar("T")
 #: What may differ, by what stands for it.
 _VARYING = (
     (r"SWMTKN-1-[\w-]+", "<token>"),
@@ -170,7 +169,7 @@ class Twins(NamedTuple):
     ours: Twin
     docker: Twin
 
-    def each(self, work: Callable[[Twin], T]) -> list[T]:
+    def each[T](self, work: Callable[[Twin], T]) -> list[T]:
         """What comes of it with each, ours first.  It is done with both at once."""
         with concurrent.futures.ThreadPoolExecutor(len(self)) as pool:
             return list(pool.map(work, self))

@@ -6,7 +6,7 @@ import shutil
 import subprocess
 from collections.abc import Callable, Collection, Mapping, Sequence
 from pathlib import Path
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 from urllib.parse import quote
 
 from tests.real.polling import attempts
@@ -26,7 +26,6 @@ SLEEP = ("busybox", "sh", "-c", "trap 'exit 0' TERM; sleep 1000000 & wait")
 WEB = "hostname > /var/www/index.html; trap 'exit 0' TERM; httpd -f -p 80 -h /var/www & wait"
 #: A flag of `service create`: the command watches the running tasks for one second, and not for five.
 BRIEFLY = "--update-monitor=1s"
-T = TypeVar("T")
 
 
 class Running(NamedTuple):
@@ -252,7 +251,9 @@ class RealSwarm:
 
         self.awaited(what, look, longest_s)
 
-    def awaited(self, what: str, look: Callable[[], T | None], longest_s: float = LONGEST_S) -> T:
+    def awaited[T](
+        self, what: str, look: Callable[[], T | None], longest_s: float = LONGEST_S
+    ) -> T:
         """What `look` finds: None alone is "not yet", as a refusal or no answer is.
 
         An empty answer is an answer: a service without replicas has settled when no task runs.

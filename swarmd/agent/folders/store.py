@@ -21,7 +21,6 @@ import functools
 import posixpath
 import re
 from collections.abc import Collection, Iterable
-from typing import TypeVar
 
 import msgspec
 
@@ -51,7 +50,6 @@ from swarmd.model.storage.merge import (
 )
 from swarmd.ports.trees import ROOT, Entry, EntryKind, Tree
 
-T = TypeVar("T")
 replace = msgspec.structs.replace
 
 #: How many versions a store keeps.  This exceeds the number of revisions that a stack keeps.
@@ -74,7 +72,7 @@ class _Record(Record, frozen=True, kw_only=True):
     displaced: Changes = {}
 
 
-def _load(store: Tree | None, name: str, type_: type[T]) -> T | None:
+def _load[T](store: Tree | None, name: str, type_: type[T]) -> T | None:
     """Decode a JSON file of the store, or return None if it is missing.
 
     Raises PreconditionError.

@@ -13,7 +13,7 @@ import contextlib
 import functools
 from collections.abc import AsyncGenerator, Mapping
 from http import HTTPStatus
-from typing import Any, TypedDict, TypeVar
+from typing import Any, TypedDict
 
 import msgspec
 
@@ -22,8 +22,6 @@ from swarmd.api.message import Response
 from swarmd.errors import EngineError
 from swarmd.lib.decoding import UNREADABLE
 from swarmd.wire.events import TASK
-
-T = TypeVar("T")
 
 #: nginx-proxy takes its routes from these variables, as other proxies do from labels.
 _ROUTING_VARIABLES = frozenset(
@@ -239,7 +237,7 @@ async def redacted(route: str, response: Response, *, with_labels: bool) -> Resp
     return msgspec.structs.replace(response, body=body)
 
 
-def _read(decoder: msgspec.json.Decoder[T], data: bytes | msgspec.Raw) -> T:
+def _read[T](decoder: msgspec.json.Decoder[T], data: bytes | msgspec.Raw) -> T:
     try:
         return decoder.decode(data)
     except UNREADABLE as error:

@@ -9,7 +9,7 @@ Source: moby daemon/events.go, daemon/events/events.go (the last 256 are remembe
 
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from typing import TYPE_CHECKING, Protocol, TypeAlias
+from typing import TYPE_CHECKING, Protocol
 
 import msgspec
 
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 #: How many past events are kept for clients that pass `since`.
 REMEMBERED = 256
 
-Listener: TypeAlias = Callable[[Event], None]
+type Listener = Callable[[Event], None]
 
 
 class Facts(msgspec.Struct, frozen=True, kw_only=True):

@@ -5,7 +5,6 @@ include no error text, which could quote a command.
 """
 
 from collections.abc import Iterator, Sequence
-from typing import TypeAlias
 
 from swarmd.api.access.ownership import stack_of
 from swarmd.model.spec import ServiceSpec
@@ -16,7 +15,7 @@ from swarmd.store.view import View
 from swarmd.wire.events import TASK, Event
 
 #: A task with its spec.  The spec is kept here because the store may drop it with its last task.
-_TaskWithSpec: TypeAlias = tuple[Task, ServiceSpec]
+type _TaskWithSpec = tuple[Task, ServiceSpec]
 
 
 class TaskEvents:

@@ -9,7 +9,6 @@ the backups (a survey). Only the writes run on the leader.
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
-from typing import TypeVar
 
 import msgspec
 from msgspec.structs import replace
@@ -56,12 +55,11 @@ from swarmd.volumes.protection.plan import Planner, Survey
 from swarmd.volumes.protection.status import assess
 from swarmd.volumes.repository import PROBE, location_of, make_repository, repository_of
 
-_Body = TypeVar("_Body")
 #: A dry run does not wait for a host that has just died, or that measures many files.
 _DRY_RUN_TIMEOUT_S: Seconds = 3.0
 
 
-def _read_body(request: Request, kind: type[_Body]) -> _Body:
+def _read_body[Body](request: Request, kind: type[Body]) -> Body:
     return read_json(request, msgspec.json.Decoder(kind).decode, kind())
 
 

@@ -1,7 +1,6 @@
 """Builds the doctor's response from the nodes' facts.  It needs none of the manager's code."""
 
 from collections.abc import Mapping, Sequence
-from typing import TypeAlias
 
 import msgspec
 
@@ -11,7 +10,7 @@ from swarmd.health.doctor.listed import merge_findings
 from swarmd.wire.swarm import Standing
 
 #: A finding with the name of the node that it is about. The name is empty if it is about several.
-Told: TypeAlias = tuple[str, Finding]
+type Told = tuple[str, Finding]
 
 
 def report_without_records(nodes: Sequence[Answered], standing: Standing) -> Mapping[str, object]:

@@ -5,7 +5,6 @@ the client unchanged.
 """
 
 from collections.abc import Mapping
-from typing import TypeVar
 
 import msgspec
 
@@ -13,12 +12,10 @@ from swarmd.api.message import Response
 from swarmd.errors import EngineError
 from swarmd.lib.decoding import UNREADABLE
 
-T = TypeVar("T")
-
 Document = dict[str, msgspec.Raw]
 
 
-def read(data: bytes | msgspec.Raw | None, kind: type[T]) -> T | None:
+def read[T](data: bytes | msgspec.Raw | None, kind: type[T]) -> T | None:
     """Decode JSON as `kind`; None if `data` is empty or does not match."""
     if not data:
         return None
@@ -28,7 +25,7 @@ def read(data: bytes | msgspec.Raw | None, kind: type[T]) -> T | None:
         return None
 
 
-def answered(answer: Response, kind: type[T]) -> T:
+def answered[T](answer: Response, kind: type[T]) -> T:
     """Decode the engine's response as `kind`.  Raises EngineError (502) if it does not match."""
     assert isinstance(answer.body, bytes)
     document = read(answer.body, kind)

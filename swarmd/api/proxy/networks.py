@@ -9,7 +9,7 @@ A request about the cluster's networks is answered even while the engine is down
 import contextlib
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from http import HTTPStatus
-from typing import Protocol, TypeVar
+from typing import Protocol
 from urllib.parse import urlencode
 
 import msgspec
@@ -40,7 +40,6 @@ from swarmd.model.storage.writers import describe_taken_network
 from swarmd.ports import Timestamp
 from swarmd.wire.codec import decode
 
-R = TypeVar("R", bound=msgspec.Struct)
 _CLOCK = SystemClock()
 
 
@@ -398,7 +397,7 @@ def _list_exact_names(network: Listed) -> tuple[str, ...]:
     return network.seen.name, network.seen.id, network.seen.id[:12]
 
 
-def _decode_body(body: bytes, kind: type[R]) -> R:
+def _decode_body[R: msgspec.Struct](body: bytes, kind: type[R]) -> R:
     """Decode a request's body, or return the defaults if it is invalid.
 
     The engine or the leader gets the same body, and reports the error.

@@ -8,7 +8,7 @@ and remove requests go only to the local engine, because the swarm controls its 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from http import HTTPStatus
-from typing import Protocol, TypeVar
+from typing import Protocol
 from urllib.parse import quote, unquote
 
 import msgspec
@@ -36,9 +36,6 @@ _FULL_ID_CHARS = 64
 _MAX_REMEMBERED = 4096
 #: The size limit for the responses of other nodes that are parsed here: versions and exec ids.
 _MAX_BYTES = 32 * 1024
-
-
-T = TypeVar("T")
 
 
 class _CreatedExec(msgspec.Struct, frozen=True):
@@ -225,7 +222,7 @@ def _make_not_found_error(reference: str, why: str) -> EngineError:
     return EngineError(HTTPStatus.NOT_FOUND, f"No such container: {reference}. {why}")
 
 
-def _remember(entries: dict[str, T], key: str, value: T) -> None:
+def _remember[T](entries: dict[str, T], key: str, value: T) -> None:
     """Add an entry, and evict the oldest if there is no room."""
     while len(entries) >= _MAX_REMEMBERED:
         del entries[next(iter(entries))]

@@ -9,7 +9,6 @@ This module does no I/O.
 import contextlib
 from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from fnmatch import fnmatchcase
-from typing import TypeAlias
 
 from swarmd.api.access.ownership import stack_of, stack_of_name
 from swarmd.api.writes import network, payload, service
@@ -34,7 +33,7 @@ from swarmd.store.view import View
 from swarmd.volumes.states import node_volumes
 
 #: The volumes on each node.  A node that did not answer the leader's query has no entry.
-Inventory: TypeAlias = Mapping[NodeID, Sequence[Volume]]
+type Inventory = Mapping[NodeID, Sequence[Volume]]
 
 PRINCIPAL = "stack expiry"
 _MAX_NAMED_VOLUMES = 5

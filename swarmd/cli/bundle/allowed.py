@@ -8,14 +8,14 @@ keeps known phrases and names, and puts `GAP` in place of the rest.
 
 import re
 from collections.abc import Callable, Mapping
-from typing import Any, TypeAlias
+from typing import Any
 
 from swarmd.cli.bundle.gist import GAP, Gist
 from swarmd.client.http import Json
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.settings import SETTINGS
 
-Shape: TypeAlias = Mapping[str, "Shape"] | Callable[[Any], Any]
+type Shape = Mapping[str, Shape] | Callable[[Any], Any]
 
 _URL = re.compile(r"(?<![a-z])(?!unix://)[a-z]{2,12}://\S*", re.IGNORECASE)
 #: Values of settings that are a switch, a count, a share or a duration.

@@ -6,7 +6,7 @@ each app's template and parameters.
 
 import os
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -16,7 +16,7 @@ from swarmd.apps import install as apps
 from swarmd.apps.catalogue import confirm_source
 from swarmd.apps.export import export_for_swarm, export_plain
 from swarmd.apps.record import Record, fetch_record
-from swarmd.cli.command import Function, Parsed, Session, command, repeated, switch
+from swarmd.cli.command import Parsed, Session, command, repeated, switch
 from swarmd.cli.commands.app_catalogue import catalogue_flags, find_entry
 from swarmd.cli.commands.stack.messages import PRINTED
 from swarmd.cli.commands.stack.wait import wait_for
@@ -45,7 +45,7 @@ _ESCAPED_MESSAGES = Messages(
 _NAME_HELP = "The name of the stack (default: that of the template)"
 
 
-def _choice_flags(function: Function) -> Function:
+def _choice_flags[F: Callable[..., Any]](function: F) -> F:
     for option in (
         click.option("--domain", default="", help="The host name at which the app answers"),
         repeated("--set", text="Set a parameter (NAME=VALUE, or NAME to take your variable)"),
@@ -55,7 +55,7 @@ def _choice_flags(function: Function) -> Function:
     return function
 
 
-def _deploy_flags(function: Function) -> Function:
+def _deploy_flags[F: Callable[..., Any]](function: F) -> F:
     duration = Parsed("duration", positive_duration)
     for option in (
         repeated("--allow", text='Give the app a grant that it asks for ("port=2222")'),

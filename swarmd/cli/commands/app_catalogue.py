@@ -5,7 +5,7 @@ that they start quickly, without importing the deployment code.
 """
 
 import os
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -14,7 +14,7 @@ import click
 from swarmd.apps import catalogue
 from swarmd.apps.record import Record, describe_damage, fetch_records
 from swarmd.apps.template import parse
-from swarmd.cli.command import Function, LazyGroup, Session, command, switch
+from swarmd.cli.command import LazyGroup, Session, command, switch
 from swarmd.cli.format.tables import ellipsis, table
 from swarmd.errors import InvalidArgumentError
 from swarmd.lib.printable import one_line
@@ -37,7 +37,7 @@ app = LazyGroup(
 )
 
 
-def catalogue_flags(function: Function) -> Function:
+def catalogue_flags[F: Callable[..., Any]](function: F) -> F:
     """Add the flags that choose a catalogue."""
     function = switch("--refresh", text="Fetch the catalogue even if it is cached")(function)
     text = "A folder of templates, or a git repository as URL[#REF] (default $SWARMD_CATALOGUE)"

@@ -2,13 +2,12 @@
 
 from collections.abc import Mapping, Sequence
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_address, ip_network
-from typing import TypeAlias
 
 from swarmd.cli.format.tables import Json
 from swarmd.errors import InvalidArgumentError
 
-_Subnet: TypeAlias = IPv4Network | IPv6Network
-_Address: TypeAlias = IPv4Address | IPv6Address
+type _Subnet = IPv4Network | IPv6Network
+type _Address = IPv4Address | IPv6Address
 
 
 def pools(

@@ -7,13 +7,10 @@ Error messages are Docker's, or Go's where Docker uses Go's parsers.  The long s
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from ipaddress import ip_address
-from typing import TypeVar
 
 from swarmd.cli.format.tables import Json, utc_now
 from swarmd.errors import InvalidArgumentError
 from swarmd.lib import golang
-
-T = TypeVar("T")
 
 #: Examples of what `moment` accepts, for help and error messages.
 MOMENTS = 'such as "3h", "2d" or "2026-01-02T13:23"'
@@ -101,7 +98,7 @@ def words(text: str) -> list[str]:
     return _read(golang.split_command, text)
 
 
-def _read(reader: Callable[[str], T], text: str) -> T:
+def _read[T](reader: Callable[[str], T], text: str) -> T:
     try:
         return reader(text)
     except ValueError as error:

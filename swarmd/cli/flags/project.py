@@ -1,10 +1,11 @@
 """The flags that name a project: before the verb as in `swarmd -f prod.yaml logs -f`, or after it."""
 
 from collections.abc import Callable, Mapping
+from typing import Any
 
 import click
 
-from swarmd.cli.command import Function, UsageError
+from swarmd.cli.command import UsageError
 
 _VERBS = (
     "up",
@@ -36,10 +37,10 @@ _CONFIG_OPTIONS = (
 )
 
 
-def project_flags(*, with_profile: bool = True) -> Callable[[Function], Function]:
+def project_flags[F: Callable[..., Any]](*, with_profile: bool = True) -> Callable[[F], F]:
     """Return a decorator for a command that takes these flags after its verb."""
 
-    def decorate(function: Function) -> Function:
+    def decorate(function: F) -> F:
         for names, many, text in reversed(_FLAGS):
             if with_profile or "--profile" not in names:
                 function = click.option(*names, multiple=many, help=text)(function)

@@ -1,12 +1,12 @@
 """The flags that give a user or a token its rights, and its lifetime."""
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 import click
 
-from swarmd.cli.command import Function, Parsed, repeated
+from swarmd.cli.command import Parsed, repeated
 from swarmd.cli.flags import parse
 from swarmd.cli.format.tables import Json
 from swarmd.errors import InvalidArgumentError
@@ -31,13 +31,13 @@ ttl_flag = click.option(
 )
 
 
-def _add_flags(function: Function, *flags: Any) -> Function:
+def _add_flags[F: Callable[..., Any]](function: F, *flags: Any) -> F:
     for flag in reversed(flags):
         function = flag(function)
     return function
 
 
-def new_rights_flags(function: Function) -> Function:
+def new_rights_flags[F: Callable[..., Any]](function: F) -> F:
     """Add the rights flags of a `create` command."""
     return _add_flags(
         function,
@@ -49,7 +49,7 @@ def new_rights_flags(function: Function) -> Function:
     )
 
 
-def changed_rights_flags(function: Function) -> Function:
+def changed_rights_flags[F: Callable[..., Any]](function: F) -> F:
     """Add the rights flags of an `update` command."""
     return _add_flags(
         function,

@@ -10,7 +10,6 @@ Source: moby api/types/swarm (API 1.51).  The members are in the same order as t
 import base64
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import TypeAlias
 
 from swarmd.cli.format.go_values import GoList, GoMap, GoStruct
 from swarmd.cli.format.tables import Json, go_time
@@ -120,7 +119,7 @@ class Struct:
         return GoStruct(self.name, given, members)
 
 
-GoType: TypeAlias = "Plain | Untyped | Duration | Time | Bytes | Listed | Mapped | Pointer | Struct"
+type GoType = Plain | Untyped | Duration | Time | Bytes | Listed | Mapped | Pointer | Struct
 
 
 def node_value(found: Json) -> object:

@@ -5,7 +5,6 @@ Each list command builds rows that map column names to values, and names each co
 """
 
 from collections.abc import Mapping, Sequence
-from types import MappingProxyType
 
 from swarmd.cli.format.cells import LabelsCell as LabelsCell  # noqa: PLC0414  re-exported
 from swarmd.cli.format.cells import Row as Row  # noqa: PLC0414  re-exported
@@ -22,7 +21,7 @@ def listed(
     format_: str,
     default: str,
     is_quiet: bool,
-    raw: Mapping[str, str] = MappingProxyType({}),
+    raw: Mapping[str, str] = frozendict(),
 ) -> str:
     """Format the rows of a list.
 

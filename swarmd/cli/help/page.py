@@ -1,15 +1,12 @@
 """Arranges a command's flags, subcommands and examples, for `--help` and docs/reference/commands.md."""
 
 from collections.abc import Mapping
-from typing import TypeVar
 
 import click
 
 from swarmd.cli.help.examples import EXAMPLES
 from swarmd.cli.help.headings import COMMAND_HEADINGS, OPTION_HEADINGS
 from swarmd.cli.help.overlaps import find_overlaps
-
-_Entry = TypeVar("_Entry")
 
 DURATION_NOTE = "A DURATION has a unit, as in 500ms, 90s or 1h30m."
 
@@ -71,11 +68,11 @@ def _canonical_path(ctx: click.Context) -> str:
     return f"{_canonical_path(ctx.parent)} {ctx.command.name}".lstrip() if ctx.parent else ""
 
 
-def _group(
-    entries: Mapping[str, _Entry], headings: Mapping[str, str], default_heading: str
-) -> dict[str, dict[str, _Entry]]:
+def _group[Entry](
+    entries: Mapping[str, Entry], headings: Mapping[str, str], default_heading: str
+) -> dict[str, dict[str, Entry]]:
     remaining = dict(entries)
-    groups: dict[str, dict[str, _Entry]] = {}
+    groups: dict[str, dict[str, Entry]] = {}
     for heading, patterns in headings.items():
         for pattern in patterns.split():
             if pattern.endswith("*"):

@@ -9,7 +9,6 @@ import itertools
 import re
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from typing import TypeAlias
 
 from swarmd.cli.format.tables import Json
 from swarmd.lib.advice import NextStep, format_step
@@ -19,7 +18,7 @@ from swarmd.lib.redact import HIDDEN
 from swarmd.model.names import BUILT, NOT_BUILT, built_parts, short_image
 
 #: A line's text, and its colour or an empty string.
-Line: TypeAlias = tuple[str, str]
+type Line = tuple[str, str]
 
 _SIGNS = {"create": ("+", "green"), "update": ("~", "yellow"), "remove": ("-", "red")}
 _ACTION_WORDS = {"create": "to create", "update": "to change", "remove": "to remove"}

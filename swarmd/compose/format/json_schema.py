@@ -6,12 +6,11 @@ accept more than its shape.  It must not refuse a file that works.
 
 import re
 from collections.abc import Callable
-from typing import Any, TypeAlias, TypeVar
+from typing import Any
 
 from swarmd.lib.golang import DURATION_PATTERN
 
-Schema: TypeAlias = dict[str, Any]
-_Shape = TypeVar("_Shape", bound=Callable[..., Any])
+type Schema = dict[str, Any]
 
 #: The YAML language server shows this keyword's text instead of a pattern that does not match.
 PATTERN_MESSAGE = "patternErrorMessage"
@@ -23,10 +22,10 @@ NULL: Schema = {"type": ["null"]}
 SCALAR: Schema = {"type": ["string", "number", "boolean", "null"]}
 
 
-def accepts(build: Callable[[], Schema]) -> Callable[[_Shape], _Shape]:
+def accepts[Shape: Callable[..., Any]](build: Callable[[], Schema]) -> Callable[[Shape], Shape]:
     """Attach a schema to a shape.  It is built on demand, so it may name later shapes."""
 
-    def decorate(shape: _Shape) -> _Shape:
+    def decorate(shape: Shape) -> Shape:
         vars(shape)["build_schema"] = build
         return shape
 

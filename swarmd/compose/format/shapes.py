@@ -13,7 +13,6 @@ The `accepts` decorator describes a shape to editors; see `json_schema`.
 
 import re
 from collections.abc import Callable, Mapping
-from typing import TypeAlias, TypeVar
 
 from swarmd.compose.format.json_schema import (
     BOOLEAN,
@@ -35,8 +34,7 @@ from swarmd.compose.reading.document import Json, Place
 from swarmd.compose.reading.interpolate import Substituted, plain
 from swarmd.lib import golang
 
-Shape: TypeAlias = Callable[[Json, Place], Json]
-T = TypeVar("T")
+type Shape = Callable[[Json, Place], Json]
 
 #: How classic Swarm's scheduling rules in `environment` begin.
 CLASSIC_RULES = ("constraint:", "affinity:", "reschedule:")
@@ -130,7 +128,7 @@ def text_or_number(value: Json, at: Place) -> str:
     return str(value)
 
 
-def parsed(read: Callable[[str], T], value: Json, at: Place) -> T:
+def parsed[T](read: Callable[[str], T], value: Json, at: Place) -> T:
     """Apply `read` to the value's text, and turn a ValueError into a ComposeError at `at`."""
     content = text_or_number(value, at)
     try:
@@ -407,7 +405,7 @@ def _format_boolean(value: Json) -> str:
     return str(value).lower() if isinstance(value, bool) else ""
 
 
-def _cast(read: Callable[[str], T], value: str, at: Place, expected: str, reader: str) -> T:
+def _cast[T](read: Callable[[str], T], value: str, at: Place, expected: str, reader: str) -> T:
     """Parse a string as a number.  The error is Docker's, which differs after an interpolation."""
     try:
         return read(value)

@@ -13,7 +13,6 @@ and `!override` replaces the key's value instead of merging the two.
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import TypeAlias
 
 import yaml
 
@@ -23,9 +22,9 @@ from swarmd.compose.reading.budget import DOCUMENT_STEPS, TOO_LARGE, Budget, fil
 from swarmd.compose.reading.pasted import Mended, mended
 from swarmd.compose.reading.syntax import explained
 
-Json: TypeAlias = "bool | int | float | str | Sequence[Json] | Mapping[str, Json] | None"
+type Json = bool | int | float | str | Sequence[Json] | Mapping[str, Json] | None
 #: Keys and list indices from the top of a file.
-Path: TypeAlias = "tuple[str | int, ...]"
+type Path = tuple[str | int, ...]
 
 _TAG = "tag:yaml.org,2002:"
 _KEY_TAGS = tuple(_TAG + kind for kind in ("str", "int", "float", "bool"))
@@ -38,7 +37,7 @@ _SAFE_LENGTH = 10_000
 _EXCESSIVE = "yaml: document contains excessive aliasing or nesting"
 EMPTY_FILE = "top-level object must be a mapping; the file is empty"
 #: The node whose line is reported, and the node of the value.
-_Child: TypeAlias = tuple[yaml.Node, yaml.Node]
+type _Child = tuple[yaml.Node, yaml.Node]
 
 
 class Loader(yaml.CSafeLoader):

@@ -21,13 +21,12 @@ outside `services` are merged like services.
 """
 
 from collections.abc import Callable, Mapping, Sequence
-from typing import TypeAlias
 
 from swarmd.compose.reading.document import Json, Path
 from swarmd.model.networking.port_addresses import ALL_ADDRESSES
 
-Section: TypeAlias = Mapping[str, Json]
-_Key: TypeAlias = Callable[[Section], tuple[str | int, ...]]
+type Section = Mapping[str, Json]
+type _Key = Callable[[Section], tuple[str | int, ...]]
 
 
 def merge(files: Sequence[Section], *, is_compose: bool = False) -> dict[str, Json]:

@@ -8,7 +8,6 @@ Docker Compose, and keeps their data.
 import hashlib
 import json
 from collections.abc import Callable, Iterator, Mapping
-from typing import TypeAlias
 
 from swarmd import compose
 from swarmd.compose import api
@@ -42,7 +41,7 @@ from swarmd.deploy.planner.plan import Plan
 from swarmd.model.scheduling.dependencies import Condition, parse_dependencies
 
 #: Returns the outcome of the plan's dry run.  It is called only if a step depends on that outcome.
-Forecast: TypeAlias = Callable[[], answers.Outcome]
+type Forecast = Callable[[], answers.Outcome]
 
 
 def list_steps(plan: Plan, forecast: Forecast | None = None) -> tuple[Step, ...]:

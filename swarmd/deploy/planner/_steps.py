@@ -8,7 +8,6 @@ is a mounted directory of the project, and its *store* holds the uploaded versio
 """
 
 from collections.abc import Mapping
-from typing import TypeAlias
 
 import msgspec
 
@@ -133,7 +132,7 @@ class StartServer(_Step, frozen=True, kw_only=True):
     service_id: str
 
 
-Write: TypeAlias = SetHome | WriteSpecs | UpdateStores | StartServer
+type Write = SetHome | WriteSpecs | UpdateStores | StartServer
 
 
 class CommitWrites(_Step, frozen=True, kw_only=True):
@@ -156,8 +155,9 @@ class CheckArrival(_Step, frozen=True, kw_only=True):
     node_id: str
 
 
+# These two are plain unions, because `isinstance` takes no `type` alias.
 #: The steps that come first.  When they are done, the images are on their nodes.
-Preparation: TypeAlias = CreateOverlay | AwaitOverlay | ReleaseCopies | BuildImages | PullImage
+Preparation = CreateOverlay | AwaitOverlay | ReleaseCopies | BuildImages | PullImage
 #: The steps that depend on the images' volumes.  They are planned again once the images are there.
-Change: TypeAlias = AdoptVolume | SendFolder | AwaitMigration | CommitWrites | CheckArrival
-Step: TypeAlias = Preparation | Change
+Change = AdoptVolume | SendFolder | AwaitMigration | CommitWrites | CheckArrival
+type Step = Preparation | Change

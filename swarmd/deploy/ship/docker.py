@@ -13,15 +13,12 @@ import sys
 from collections import Counter
 from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from pathlib import Path
-from typing import TypeVar
 
 from swarmd.client.http import Client, Json, filters
 from swarmd.deploy.ship.platforms import architecture_of
 from swarmd.deploy.ship.recipes import Recipe
 from swarmd.errors import PreconditionError, SwarmError, UnavailableError
 from swarmd.lib.printable import one_line
-
-_T = TypeVar("_T")
 
 _STDERR = 2
 _CHUNK_BYTES = 256 << 10
@@ -57,7 +54,7 @@ class Docker:
             )
         self._has_buildx = probe is not None and probe.returncode == 0
 
-    def _call_engine(self, by_socket: Callable[[Client], _T], by_command: Callable[[], _T]) -> _T:
+    def _call_engine[T](self, by_socket: Callable[[Client], T], by_command: Callable[[], T]) -> T:
         """Ask a local engine directly, which is much faster than starting `docker`.
 
         If that fails, ask `docker`, which reaches every engine and explains a failure.

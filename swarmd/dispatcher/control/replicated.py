@@ -12,7 +12,6 @@ import itertools
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from operator import itemgetter
-from typing import TypeAlias
 
 from swarmd.dispatcher.control.restart import is_given_up, may_run
 from swarmd.dispatcher.control.slots import (
@@ -41,9 +40,9 @@ from swarmd.store.entry import PutTask
 from swarmd.store.view import View
 
 #: A function that names the group, such as a node or a zone, that a placed task is in.
-_Grouping: TypeAlias = Callable[[Task], str]
+type _Grouping = Callable[[Task], str]
 #: A task's groups, the outermost first.
-_Path: TypeAlias = tuple[str, ...]
+type _Path = tuple[str, ...]
 
 
 def replicated(view: View, service: Service, now: Timestamp) -> Step:

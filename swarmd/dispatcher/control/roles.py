@@ -12,7 +12,6 @@ Source: swarmkit manager/role_manager.go.
 """
 
 from collections.abc import Collection
-from typing import TypeAlias
 
 import msgspec
 
@@ -66,7 +65,7 @@ class RaiseLevel(msgspec.Struct, frozen=True, tag=True):
     level: int
 
 
-RoleChange: TypeAlias = Grant | Promote | NoteVote | AddLearner | Remove | StepDown | RaiseLevel
+type RoleChange = Grant | Promote | NoteVote | AddLearner | Remove | StepDown | RaiseLevel
 
 
 def roles(

@@ -14,7 +14,6 @@ plus the slots that need a decision.
 import itertools
 from collections.abc import Collection, Container, Iterable, Iterator, Mapping, Sequence
 from functools import cached_property
-from typing import TypeAlias
 
 import msgspec
 
@@ -54,7 +53,7 @@ class Slot(msgspec.Struct, frozen=True, kw_only=True):
 
 
 #: What the tasks of a slot share: its number, or the node of a global service.
-SlotKey: TypeAlias = int | NodeID
+type SlotKey = int | NodeID
 
 
 def key_of(task: Task) -> SlotKey:

@@ -9,7 +9,6 @@ Source of the defaults: swarmkit api/defaults/service.go.
 """
 
 from collections.abc import Iterable
-from typing import TypeAlias
 
 import msgspec
 
@@ -30,7 +29,7 @@ DEFAULT_RESTART = RestartPolicy()
 DEFAULT_UPDATE = UpdateConfig(parallelism=UPDATE_PARALLELISM, max_failure_ratio=0.0)
 
 #: When a pass wants to run again; None if only a change has to wake it.
-Wake: TypeAlias = Timestamp | None
+type Wake = Timestamp | None
 
 #: The most tasks that one pass may change in one round.  That takes about 20 ms, including the
 #: store's work.

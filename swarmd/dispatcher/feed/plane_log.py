@@ -12,7 +12,6 @@ write wakes no session.  Sessions that start together share one encoded snapshot
 import itertools
 from collections import deque
 from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
-from typing import TypeVar
 
 import msgspec
 
@@ -60,8 +59,6 @@ from swarmd.store.entry import Kind
 from swarmd.store.view import View
 from swarmd.wire.packed import pack
 from swarmd.wire.plane_shards import Shards
-
-T = TypeVar("T")
 
 #: The number of changes kept for slow sessions.  One that lags further gets the whole plane again.
 KEPT_CHANGES = 20_000
@@ -477,7 +474,7 @@ def _symmetric_difference(
     ]
 
 
-def portions(records: Iterable[T]) -> Iterator[Sequence[T]]:
+def portions[T](records: Iterable[T]) -> Iterator[Sequence[T]]:
     """Split the records into batches of at most PORTION_PARTS."""
     rest = iter(records)
     while batch := tuple(itertools.islice(rest, PORTION_PARTS)):

@@ -9,7 +9,6 @@ import ipaddress
 import operator
 from collections.abc import Callable, Mapping, Sequence
 from functools import lru_cache
-from typing import TypeAlias
 
 from swarmd.lib.memo import Memo
 from swarmd.model.node import Node
@@ -17,9 +16,9 @@ from swarmd.model.scheduling.constraints import MAX_TERMS, NUMBER, Term, parse, 
 from swarmd.model.scheduling.patterns import is_like
 from swarmd.model.settings import TAINTS, TOLERATE
 
-NodeTest: TypeAlias = Callable[[Node], bool]
+type NodeTest = Callable[[Node], bool]
 #: A function that returns a node's value for one key, or None if the node lacks that label.
-_Getter: TypeAlias = Callable[[Node], str | None]
+type _Getter = Callable[[Node], str | None]
 
 _COMPARISONS = {">": operator.gt, ">=": operator.ge, "<": operator.lt, "<=": operator.le}
 _FIELDS: dict[str, _Getter] = {

@@ -1,7 +1,7 @@
 """Types for observations of a host and its network paths, and for findings."""
 
 import enum
-from typing import Annotated, TypeAlias
+from typing import Annotated
 
 import msgspec
 
@@ -11,9 +11,9 @@ from swarmd.ports import EngineInfo, Seconds, Timestamp
 
 #: These values are validated, because they come from other nodes and become words of the commands
 #: that an operator is advised to run.
-_Port: TypeAlias = Annotated[str, msgspec.Meta(pattern=r"\A[0-9]{1,5}/(tcp|udp)\Z")]
-_PortOrEmpty: TypeAlias = Annotated[str, msgspec.Meta(pattern=r"\A([0-9]{1,5}/udp)?\Z")]
-_Command: TypeAlias = Annotated[str, msgspec.Meta(pattern=r"\A[a-z][a-z0-9-]*\Z")]
+type _Port = Annotated[str, msgspec.Meta(pattern=r"\A[0-9]{1,5}/(tcp|udp)\Z")]
+type _PortOrEmpty = Annotated[str, msgspec.Meta(pattern=r"\A([0-9]{1,5}/udp)?\Z")]
+type _Command = Annotated[str, msgspec.Meta(pattern=r"\A[a-z][a-z0-9-]*\Z")]
 
 
 class Severity(enum.StrEnum):

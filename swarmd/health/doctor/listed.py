@@ -1,7 +1,7 @@
 """Puts the list of problems into the doctor's report, ahead of what the probes found.  Pure."""
 
 from collections.abc import Mapping, Sequence
-from typing import Any, TypeAlias
+from typing import Any
 
 import msgspec
 
@@ -10,7 +10,7 @@ from swarmd.model import receiver
 from swarmd.model.faults import MAX_DETAIL_CHARS
 
 #: An item of `GET /swarmd/problems`, or of the report's `Findings`.
-Row: TypeAlias = Mapping[str, Any]
+type Row = Mapping[str, Any]
 
 
 def to_finding(problem: Row, text: str = "") -> Finding:

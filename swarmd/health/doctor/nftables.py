@@ -8,7 +8,7 @@ specific senders or interfaces counts as open.
 import enum
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from fnmatch import fnmatchcase
-from typing import Any, TypeAlias
+from typing import Any
 
 import msgspec
 
@@ -16,9 +16,9 @@ from swarmd.health.doctor.facts import Drops
 from swarmd.health.doctor.firewall import INWARD, name_protocol
 from swarmd.model.networking.devices import BRIDGE_PREFIX, RESOLVER_PORT
 
-Json: TypeAlias = Any
+type Json = Any
 #: Family, table and chain, as `nft` takes them.
-_ObjectPath: TypeAlias = tuple[str, str, str]
+type _ObjectPath = tuple[str, str, str]
 
 #: These tables are skipped, because swarmd, the engine and firewalld manage them.
 _MANAGED_TABLES = ("swarmd", "docker-bridges", "firewalld")

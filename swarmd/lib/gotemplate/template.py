@@ -1,7 +1,6 @@
 """A template, parsed once and rendered for any data."""
 
 from collections.abc import Mapping
-from types import MappingProxyType
 
 from swarmd.lib.gotemplate import tree
 from swarmd.lib.gotemplate.errors import TemplateError
@@ -14,7 +13,7 @@ from swarmd.lib.gotemplate.values import Function
 
 __all__ = ["Template", "TemplateError", "parse"]
 
-_NONE: Mapping[str, Function] = MappingProxyType({})
+_NONE: Mapping[str, Function] = frozendict()
 
 
 class Template:

@@ -1,7 +1,6 @@
 """The syntax tree of a template.  Nodes print as in Go, since errors quote them."""
 
 from dataclasses import dataclass
-from typing import TypeAlias
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,7 +94,7 @@ class Pipeline:
         return assignment + " | ".join(map(str, self.commands))
 
 
-Operand: TypeAlias = Dot | Nil | Literal | Name | Fields | Pipeline
+type Operand = Dot | Nil | Literal | Name | Fields | Pipeline
 
 
 @dataclass(frozen=True, slots=True)
@@ -143,10 +142,10 @@ class Include:
         return f'{{{{template "{self.name}"{data}}}}}'
 
 
-Node: TypeAlias = str | Action | Branches | Range | Leave | Include
-Body: TypeAlias = tuple[Node, ...]
+type Node = str | Action | Branches | Range | Leave | Include
+type Body = tuple[Node, ...]
 #: The nodes that an error can refer to.
-Located: TypeAlias = Operand | Command | Include
+type Located = Operand | Command | Include
 
 
 def shown(operand: str | Operand) -> str:

@@ -297,7 +297,7 @@ def _expression(name: str, fields: dict[int, int | str | bytes]) -> bytes:
 
 
 def _fields(fields: dict[int, int | str | bytes]) -> bytes:
-    return b"".join(map(_field, fields, fields.values()))
+    return b"".join(map(_field, fields, fields.values(), strict=True))
 
 
 def _field(kind: int, value: int | str | bytes) -> bytes:

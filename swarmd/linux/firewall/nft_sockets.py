@@ -16,11 +16,8 @@ from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from pathlib import Path
 from select import select
-from typing import TypeVar
 
 from swarmd.linux.networking.netlink import nft_socket
-
-T = TypeVar("T")
 
 _OWN_NAMESPACE = Path("/proc/self/ns/net")
 _LIBC = ctypes.CDLL(None, use_errno=True)
@@ -58,7 +55,7 @@ class NftSockets:
             if not is_kept:  # After an error it may hold unread answers.
                 kernel.close()
 
-    def each(self, pids: Iterable[int], use: Callable[[int, socket.socket], T]) -> dict[int, T]:
+    def each[T](self, pids: Iterable[int], use: Callable[[int, socket.socket], T]) -> dict[int, T]:
         """Call `use` with the inode and a socket of each process's namespace, and return the results.
 
         The results omit processes that are gone, and those for which `use` raises OSError.

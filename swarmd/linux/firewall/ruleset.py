@@ -10,7 +10,6 @@ import re
 from collections.abc import Iterable, Iterator, Mapping
 from collections.abc import Set as AbstractSet
 from itertools import groupby
-from typing import TypeVar
 
 import msgspec
 
@@ -90,10 +89,7 @@ class Table(msgspec.Struct, frozen=True):
         return Table(self.name, chains, sets, self.is_dormant, counters)
 
 
-P = TypeVar("P", Chain, Set, Counter)
-
-
-def _replaced(
+def _replaced[P: (Chain, Set, Counter)](
     existing: Mapping[str, P], kind: type[P], old: Iterable[Part], new: Iterable[Part]
 ) -> Mapping[str, P]:
     removed = {part.name: part for part in old if isinstance(part, kind)}
@@ -165,7 +161,9 @@ def _lines(before: Table, wanted: Table) -> Iterator[str]:
     yield from _counter_lines("delete", table, unwanted_counters)
 
 
-def _difference(before: Mapping[str, P], wanted: Mapping[str, P]) -> tuple[list[P], list[str]]:
+def _difference[P: (Chain, Set, Counter)](
+    before: Mapping[str, P], wanted: Mapping[str, P]
+) -> tuple[list[P], list[str]]:
     """Return the new or changed objects, and the names of those that are no longer wanted."""
     names = changed_keys(before, wanted)
     changed = [wanted[name] for name in names if name in wanted]

@@ -19,7 +19,6 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import aclosing
 from functools import partial
 from pathlib import Path
-from typing import TypeVar
 
 from swarmd.linux.firewall.nft_sockets import NftSockets, check_elsewhere, inside, namespace_of
 from swarmd.linux.firewall.nftables import CrowdedError, Nftables
@@ -39,8 +38,6 @@ from swarmd.linux.networking.rtnetlink import parse_lines, send_requests
 from swarmd.linux.thread import CallThread
 from swarmd.ports import Entry, Link, PortUser, Route, RoutingRule, Seconds, UdpFlow
 from swarmd.ports.kernel import NoSpareFileError
-
-T = TypeVar("T")
 
 #: The timeout of a command.  Even a table of thousands of rules takes only a tenth of a second.
 _COMMAND_TIMEOUT_S = 30.0
@@ -311,10 +308,10 @@ class LinuxKernel:
         if invalid:
             raise OSError(f"{tool}: not run, as it is not one line: {invalid[0]!r}")
 
-    async def _run_listing(self, listing: Callable[[], T], pid: int = 0) -> T:
+    async def _run_listing[T](self, listing: Callable[[], T], pid: int = 0) -> T:
         return await self._by_rtnetlink(partial(_call_in, pid, listing), self._list_thread)
 
-    async def _by_rtnetlink(self, call: Callable[[], T], thread: CallThread | None = None) -> T:
+    async def _by_rtnetlink[T](self, call: Callable[[], T], thread: CallThread | None = None) -> T:
         """Run a call in a thread, because the kernel's lock on all links may be held for long."""
         try:
             async with asyncio.timeout(self._command_s):
@@ -414,7 +411,7 @@ def _is_one_command(line: str) -> bool:
     return "\n" not in line and not line.endswith("\\")
 
 
-def _call_in(pid: int, call: Callable[[], T]) -> T:
+def _call_in[T](pid: int, call: Callable[[], T]) -> T:
     with namespace_of(pid) as namespace, inside(namespace):
         return call()
 

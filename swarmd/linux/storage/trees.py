@@ -16,12 +16,9 @@ import shutil
 import stat
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
-from typing import TypeVar
 
 from swarmd.ports import Timestamp
 from swarmd.ports.trees import ROOT, Entry, EntryKind, Tree
-
-T = TypeVar("T")
 
 #: This folder lies beside a volume's files.  Its presence also shows that the volume was filled.
 _STAGING = "swarmd-staging"
@@ -30,7 +27,7 @@ _SELINUX_LABEL = "security.selinux"
 _ABSENT = (FileNotFoundError, NotADirectoryError)
 
 
-def run_with_trees(paths: Sequence[str], work: Callable[..., T]) -> T:
+def run_with_trees[T](paths: Sequence[str], work: Callable[..., T]) -> T:
     """See `VolumeFiles.edit`."""
     with contextlib.ExitStack() as stack:
         trees = {}

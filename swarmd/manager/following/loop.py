@@ -9,7 +9,7 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from msgspec.structs import replace
 
@@ -40,7 +40,6 @@ log = logging.getLogger(__name__)
 _POLL_INTERVAL_S: Seconds = 1.0
 _LOOKUP_TIMEOUT_S: Seconds = 60.0
 
-_T = TypeVar("_T")
 _Decide = Callable[[View, Service, Timestamp], Sequence[Change]]
 
 
@@ -214,9 +213,9 @@ class ImageFollower:
                 indexes[digest] = [Manifest("", digest)]
         return _Answer(latest, indexes)
 
-    async def _look_up(
-        self, source: _Source, fetch: Callable[[str, str], Awaitable[_T]], image: str
-    ) -> _T | RegistryError:
+    async def _look_up[T](
+        self, source: _Source, fetch: Callable[[str, str], Awaitable[T]], image: str
+    ) -> T | RegistryError:
         """Try each of the source's logins, and return the first result or else the last error."""
         for login in source.logins:
             try:

@@ -11,7 +11,7 @@ Addresses are text without prefix length, in tuples with at most one per family.
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Container, Iterable, Iterator, Mapping
 from operator import attrgetter
-from typing import Any, TypeVar
+from typing import Any
 
 from swarmd.defaults import TUNNEL_PORT, VXLAN_PORT
 from swarmd.lib.memo import Memo
@@ -25,14 +25,12 @@ from swarmd.model.networking.encryption import Encryption
 #: The task id of a node's own endpoint.
 NO_TASK = TaskID("")
 
-T = TypeVar("T")
 
-
-class Ordered(tuple[T, ...]):
+class Ordered[T](tuple[T, ...]):
     """A sorted tuple: nodes by their id, or endpoints by their task's and then node's id."""
 
 
-def _find(records: tuple[T, ...], key_of: Callable[[T], Any], key: Any) -> T | None:
+def _find[T](records: tuple[T, ...], key_of: Callable[[T], Any], key: Any) -> T | None:
     """Return the record with this key, by binary search if the records are `Ordered`."""
     if isinstance(records, Ordered):
         index = bisect_left(records, key, key=key_of)

@@ -17,7 +17,7 @@ from bisect import bisect_left
 from collections.abc import Iterator
 from functools import cache
 from hashlib import blake2b
-from typing import Generic, TypeAlias, TypeVar, assert_never
+from typing import assert_never
 
 import msgspec
 
@@ -38,9 +38,6 @@ from swarmd.model.networking.dataplane import (
 from swarmd.model.networking.dataplane_diff import Revised
 from swarmd.model.networking.encryption import Encryption
 from swarmd.ports import Timestamp
-
-K = TypeVar("K", bound=tuple[object, ...] | str)
-V = TypeVar("V")
 
 
 class NodePart(Record, frozen=True, kw_only=True, tag="n", gc=False):
@@ -93,7 +90,7 @@ class BackendPart(Record, frozen=True, kw_only=True, tag="b", gc=False):
     backend: Backend | None = None
 
 
-Part: TypeAlias = NodePart | NetworkPart | EndpointPart | ServicePart | BackendPart
+type Part = NodePart | NetworkPart | EndpointPart | ServicePart | BackendPart
 
 
 class PlaneChange(Record, frozen=True, kw_only=True):
@@ -198,7 +195,7 @@ class _Digest:
         return sum(self._sums.values()) % DIGESTS
 
 
-class _SortedMap(Generic[K, V]):
+class _SortedMap[K: tuple[object, ...] | str, V]:
     """A map that gives its values as a tuple sorted by key, rebuilt only after a change."""
 
     def __init__(self) -> None:

@@ -8,7 +8,6 @@ are compared by identity.  That works because consecutive planes share all uncha
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from operator import attrgetter
-from typing import Generic, TypeVar
 
 import msgspec
 from msgspec.structs import replace
@@ -25,17 +24,14 @@ from swarmd.model.networking.dataplane import (
     ServiceNetwork,
 )
 
-T = TypeVar("T")
-K = TypeVar("K")
-V = TypeVar("V")
 #: The removed records, and the added ones.
-Difference = tuple[tuple[T, ...], tuple[T, ...]]
+type Difference[T] = tuple[tuple[T, ...], tuple[T, ...]]
 
 #: The number of records that are compared at once.
 _CHUNK_SIZE = 64
 
 
-class Revised(Ordered[T]):
+class Revised[T](Ordered[T]):
     """Sorted records that keep their difference from their predecessor, as the leader sent it."""
 
     def __init__(self, _records: Iterable[T] = (), /) -> None:
@@ -54,7 +50,7 @@ class Revised(Ordered[T]):
         return successor
 
 
-def differing(old: tuple[T, ...], new: tuple[T, ...]) -> Difference[T]:
+def differing[T](old: tuple[T, ...], new: tuple[T, ...]) -> Difference[T]:
     """Return the removed and the added records.  An equal copy may count as both."""
     if old is new:
         return (), ()
@@ -63,7 +59,7 @@ def differing(old: tuple[T, ...], new: tuple[T, ...]) -> Difference[T]:
     return _compare(old, new)
 
 
-def _compare(old: tuple[T, ...], new: tuple[T, ...]) -> Difference[T]:
+def _compare[T](old: tuple[T, ...], new: tuple[T, ...]) -> Difference[T]:
     """Compare both tuples in chunks, and examine single records only where the chunks differ."""
     if not (old and new):
         return old, new
@@ -83,7 +79,7 @@ def _compare(old: tuple[T, ...], new: tuple[T, ...]) -> Difference[T]:
     return _without(only_old, only_new), _without(only_new, only_old)
 
 
-def _align(old: tuple[T, ...], new: tuple[T, ...]) -> Difference[T]:
+def _align[T](old: tuple[T, ...], new: tuple[T, ...]) -> Difference[T]:
     """Cut both chunks after the last record that they share, so that the next ones line up."""
     new_ends = {id(record): end for end, record in enumerate(new, 1)}
     for old_end in range(len(old), 0, -1):
@@ -92,7 +88,7 @@ def _align(old: tuple[T, ...], new: tuple[T, ...]) -> Difference[T]:
     return old, new
 
 
-def _without(records: Iterable[T], others: Iterable[T]) -> tuple[T, ...]:
+def _without[T](records: Iterable[T], others: Iterable[T]) -> tuple[T, ...]:
     """Return the records that are not among `others`, compared by identity."""
     other_ids = set(map(id, others))
     return tuple(record for record in records if id(record) not in other_ids)
@@ -272,7 +268,7 @@ def _index_memberships(plane: DataPlane) -> dict[tuple[ServiceID, NetworkID], Me
     }
 
 
-class Derived(msgspec.Struct, Generic[K, V], frozen=True):
+class Derived[K, V](msgspec.Struct, frozen=True):
     """Values derived from a plane's services, under keys that no two services should share."""
 
     plane: DataPlane = DataPlane()
@@ -280,7 +276,7 @@ class Derived(msgspec.Struct, Generic[K, V], frozen=True):
     #: whether two services do share a key, so that removing one of them must not delete the key
     has_clash: bool = False
 
-    def following(
+    def following[T](
         self,
         plane: DataPlane,
         sources: Callable[[DataPlane], Iterable[tuple[K, T]]],

@@ -11,7 +11,7 @@ import ipaddress
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import lru_cache
-from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from swarmd.errors import InvalidArgumentError
 from swarmd.lib.memo import Memo
@@ -22,9 +22,9 @@ if TYPE_CHECKING:  # the CLI imports this module, and specs are slow to import
     from swarmd.model.task import HostPort
 
 #: Addresses and prefixes in normal form.  An empty tuple stands for all addresses.
-Addresses: TypeAlias = tuple[str, ...]
+type Addresses = tuple[str, ...]
 #: A port as in Docker's API.  It may have one address under `HOST_IP`.
-_Json: TypeAlias = Mapping[str, Any]
+type _Json = Mapping[str, Any]
 HOST_IP = "HostIP"
 #: Stands for all addresses of both families.
 ALL_ADDRESSES = "0.0.0.0"  # noqa: S104 - nothing is bound here

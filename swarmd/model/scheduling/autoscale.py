@@ -6,7 +6,6 @@ so it makes no new spec version, and disturbs neither rollbacks nor stack revisi
 
 import re
 from collections.abc import Callable, Mapping
-from typing import TypeVar
 from urllib.parse import urlsplit
 
 import msgspec
@@ -22,8 +21,6 @@ from swarmd.model.scheduling.schedule import Schedule, check_comes_due, is_known
 from swarmd.model.service import Service
 from swarmd.model.spec import ServiceSpec
 from swarmd.ports import Timestamp
-
-T = TypeVar("T")
 
 MAX_TIMETABLE_ENTRIES = 50
 MAX_TIMETABLE_CHARACTERS = 4096
@@ -120,7 +117,7 @@ def read_policy(spec: ServiceSpec) -> Policy | None:
             f"autoscaling needs an upper limit: add --max or label {settings.MAX}"
         )
 
-    def read(label: str, parse: Callable[[str], T]) -> T:
+    def read[T](label: str, parse: Callable[[str], T]) -> T:
         try:
             return parse(labels.get(label) or settings.SETTINGS[label].default)
         except (ValueError, InvalidArgumentError) as error:

@@ -10,7 +10,6 @@ each host remembers its own changes, and reports them.
 """
 
 from collections.abc import Iterator, Mapping
-from typing import TypeAlias
 
 import msgspec
 
@@ -89,7 +88,7 @@ class HomeChange(Record, frozen=True, kw_only=True):
 
 
 #: The changes of one node, by home label.
-HomeChanges: TypeAlias = Mapping[str, HomeChange]
+type HomeChanges = Mapping[str, HomeChange]
 NO_CHANGES: HomeChanges = {}
 
 
@@ -125,7 +124,7 @@ class LeaseRenewal(Record, frozen=True, kw_only=True):
 
 
 #: The leases of one node, by the slot's home label.
-Leases: TypeAlias = Mapping[str, Lease]
+type Leases = Mapping[str, Lease]
 NO_LEASES: Leases = {}
 
 

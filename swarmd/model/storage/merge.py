@@ -10,7 +10,7 @@ import hashlib
 import posixpath
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 import msgspec
 
@@ -19,9 +19,9 @@ from swarmd.ports import Timestamp
 from swarmd.ports.trees import ROOT, Entry, EntryKind
 
 #: The files and directories of a folder, by relative path.
-Entries: TypeAlias = Mapping[str, Entry]
+type Entries = Mapping[str, Entry]
 #: Like `Entries`, but None stands for a path at which there is nothing.
-Changes: TypeAlias = Mapping[str, Entry | None]
+type Changes = Mapping[str, Entry | None]
 
 #: The prefix of a version's file in a store.  The files' contents are named by their SHA-256.
 VERSION_PREFIX = "version-"

@@ -10,7 +10,7 @@ mention it.
 """
 
 from collections.abc import Collection, Mapping, Sequence
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TYPE_CHECKING
 
 import msgspec
 from msgspec.structs import replace
@@ -29,9 +29,9 @@ from swarmd.model.storage.volumes import (
 if TYPE_CHECKING:  # `swarmd up` starts sooner without it
     from swarmd.model.spec import ServiceSpec
 
-_Labels: TypeAlias = Mapping[str, str]
+type _Labels = Mapping[str, str]
 #: The labels of a protected stack's services, by their names.  Empty for any other stack.
-Protection: TypeAlias = Mapping[str, _Labels]
+type Protection = Mapping[str, _Labels]
 
 #: The value of `PROTECTED` for a service that the protection of its stack leaves out.
 NO_POLICY = "none"

@@ -7,14 +7,14 @@ This module reads specs as Docker's JSON, because the command line checks stack 
 import posixpath
 import re
 from collections.abc import Iterable, Iterator, Mapping
-from typing import Any, NamedTuple, TypeAlias
+from typing import Any, NamedTuple
 
 from swarmd.model.setting_types import COMMA_LIST, DURATION, TEXT, Setting
 
 #: The names that the engine accepts for a local volume.
 VOLUME_NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]{1,200}")
 
-Spec: TypeAlias = Mapping[str, Any]
+type Spec = Mapping[str, Any]
 
 STICKY = "swarmd.sticky"
 SHARED_HOME = "swarmd.shared-home"

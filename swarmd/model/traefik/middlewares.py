@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from swarmd.errors import InvalidArgumentError
 from swarmd.lib.golang import nanoseconds
@@ -11,8 +11,6 @@ from swarmd.model.routing import route_options
 from swarmd.model.routing.route_options import COMPRESSED_TYPES, AuthAddress, Headers
 from swarmd.model.traefik.redirects import Redirect, read_redirect
 from swarmd.model.traefik.routers import Section, is_true, listed, local_name, unknown_label
-
-_T = TypeVar("_T")
 
 #: A router with this many middlewares, counting those in chains, is closed.
 MAX_STEPS = 50
@@ -216,7 +214,7 @@ def _read_rate(options: Mapping[str, str]) -> tuple[int, int]:
     return route_options.check_rate("ratelimit", average, period_us, max(1, burst))
 
 
-def _require_single(earlier: _T | None, value: _T, kind: str) -> _T:
+def _require_single[T](earlier: T | None, value: T, kind: str) -> T:
     """Return `value`.  Raises InvalidArgumentError if another middleware has set one already."""
     if earlier is not None:
         raise InvalidArgumentError(f"it has two middlewares of the kind {kind}: join them")

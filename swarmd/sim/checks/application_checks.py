@@ -124,7 +124,7 @@ class ApplicationChecks:
         ):
             self._boots = boots
             self._rebooted_at = None
-        if not self._boots or any(map(int.__eq__, boots, self._boots)):
+        if not self._boots or any(map(int.__eq__, boots, self._boots, strict=False)):
             return False
         self._rebooted_at = self._rebooted_at or now
         return now > self._rebooted_at + _REPLAY_S

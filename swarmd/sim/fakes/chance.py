@@ -2,12 +2,9 @@
 
 from collections.abc import Sequence
 from random import Random as Generator
-from typing import TypeVar
 
 from swarmd.ports import Seconds, Timestamp
 from swarmd.sim.loop import SimLoop
-
-T = TypeVar("T")
 
 #: The time at which wall clocks start: 2026-01-01.
 EPOCH: Timestamp = 1_767_225_600 * 10**9
@@ -73,7 +70,7 @@ class SimRandom:
         """As `Random.below`."""
         return self._generator.randrange(count)
 
-    def shuffled(self, items: Sequence[T]) -> list[T]:
+    def shuffled[T](self, items: Sequence[T]) -> list[T]:
         """As `Random.shuffled`."""
         return self._generator.sample(items, len(items))
 

@@ -5,12 +5,9 @@ import errno
 import re
 from collections.abc import Callable, Mapping, Sequence
 from random import Random
-from typing import TypeVar
 
 from swarmd.errors import InvalidArgumentError
 from swarmd.ports import DiskSpace
-
-T = TypeVar("T")
 
 #: How often a waiting call checks whether the disk still hangs.
 _POLL_INTERVAL_S = 0.05
@@ -104,7 +101,7 @@ class SimDisk:
             self._state.files[name] = content
         return SimFile(self, content)
 
-    async def run(self, call: Callable[[], T]) -> T:
+    async def run[T](self, call: Callable[[], T]) -> T:
         """Run `call` with a delay before and after, so that a crash or hang can hit either side."""
         async with self._lock:
             await self._wait_for_disk()

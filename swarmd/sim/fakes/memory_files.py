@@ -3,13 +3,10 @@
 import asyncio
 import errno
 from collections.abc import Callable, Sequence
-from typing import TypeVar
 
 from msgspec.structs import replace
 
 from swarmd.ports import MemoryFile
-
-T = TypeVar("T")
 
 _ROOT = "/memory"
 
@@ -78,7 +75,7 @@ class SimMemoryFiles:
         """As `MemoryFiles.remove`."""
         (await self._call()).folders.pop(folder, None)
 
-    async def run(self, call: Callable[[], T]) -> T:
+    async def run[T](self, call: Callable[[], T]) -> T:
         """As `MemoryFiles.run`."""
         await self._call()
         return call()

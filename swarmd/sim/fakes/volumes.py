@@ -19,7 +19,6 @@ from collections.abc import (
     Mapping,
     Sequence,
 )
-from typing import TypeVar
 
 import msgspec
 
@@ -35,7 +34,6 @@ from swarmd.ports.volumes import Command, Content, FolderKind, Progress, Reposit
 from swarmd.sim.fakes.engine_state import EngineState, volume_path
 from swarmd.sim.fakes.trees import open_tree, unpack_files
 
-_T = TypeVar("_T")
 _STAGED = ".swarmd-incoming/"
 #: Where each simulated host has mounted a network file system.
 SHARED_MOUNT = "/nfs"
@@ -229,7 +227,7 @@ class SimVolumeFiles(Programs):
             writes.append(chunk.decode(errors="replace"))
             await self._fill(path, writes, lambda _: None)
 
-    async def edit(self, paths: Sequence[str], work: Callable[..., _T]) -> _T:
+    async def edit[T](self, paths: Sequence[str], work: Callable[..., T]) -> T:
         """See `VolumeFiles`."""
         await self._work()
         return work(*(open_tree(self._state, path) for path in paths))

@@ -3,7 +3,6 @@
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from random import Random
-from typing import TypeVar
 
 import msgspec
 
@@ -27,7 +26,6 @@ PAUSE_S = 0.4
 #: meanwhile.
 THINK_S = 0.2
 
-T = TypeVar("T")
 
 _READ = Write(request_id=RequestID(""), principal="reader", decide=nothing)
 
@@ -168,7 +166,7 @@ class Writers:
         if again != index:
             self._council.violate(f"a retry of the acknowledged {what} got a different response")
 
-    async def _ask(self, work: Callable[[Replica], Awaitable[T]]) -> T:
+    async def _ask[T](self, work: Callable[[Replica], Awaitable[T]]) -> T:
         """Run `work` on a replica that believes it leads, or else on any replica."""
         machines = [
             candidate

@@ -8,7 +8,7 @@ import asyncio
 import gzip
 from collections.abc import AsyncIterator, Awaitable, Callable
 from random import Random
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -54,10 +54,6 @@ class Found(msgspec.Struct, rename="pascal"):
     version: dict[str, int]
 
 
-FoundT = TypeVar("FoundT", bound=Found)
-T = TypeVar("T")
-
-
 class Client:
     """The API client that all simulated users of one world share."""
 
@@ -80,7 +76,7 @@ class Client:
         """Read an object's id and version from any manager.  Raises SwarmError or UnansweredError."""
         return await self.read_as(Found, handler, reference)
 
-    async def read_as(
+    async def read_as[FoundT: Found](
         self, kind: type[FoundT], handler: str, reference: str, manager: Machine | None = None
     ) -> FoundT:
         """Read an object as `kind`, from `manager` if one is given.
@@ -269,7 +265,7 @@ async def at(machine: Machine, ask: Callable[[Daemon], Awaitable[Response | None
     return await answer(machine, ask(daemon)) or Response()
 
 
-async def answer(machine: Machine, work: Awaitable[T]) -> T:
+async def answer[T](machine: Machine, work: Awaitable[T]) -> T:
     """Run `work` in the machine's process and return its result.
 
     Raises SwarmError for a refusal, UnansweredError if the process died or could not do it.

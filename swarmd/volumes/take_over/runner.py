@@ -14,7 +14,6 @@ import contextlib
 import logging
 import math
 from collections.abc import Awaitable, Callable, Coroutine, Iterator
-from typing import TypeVar
 
 from msgspec.structs import replace
 
@@ -40,7 +39,6 @@ from swarmd.wire.packed import pack, unpack
 
 log = logging.getLogger(__name__)
 
-_T = TypeVar("_T")
 _JOURNAL_FILE = "take-overs"
 #: The longest that an order waits for the next phase.
 _ANSWER_TIMEOUT_S: Seconds = 1.0
@@ -82,7 +80,7 @@ class TakeOvers:
             finally:
                 self._group = None
 
-    def spawn(self, work: Coroutine[object, None, _T]) -> asyncio.Task[_T]:
+    def spawn[T](self, work: Coroutine[object, None, T]) -> asyncio.Task[T]:
         """Start work that outlasts a call, and ends with `run`.  Raises UnavailableError."""
         if self._group is None:
             work.close()

@@ -76,7 +76,9 @@ def of_a_node(wanted):
 def between(before, after):
     old = of_a_node(before)
     new = of_a_node(after)
-    return "".join(changes(None, table) for table in old), "".join(map(changes, old, new))
+    return "".join(changes(None, table) for table in old), "".join(
+        map(changes, old, new, strict=True)
+    )
 
 
 def with_another_service(*, wakes):

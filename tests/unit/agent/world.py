@@ -2,7 +2,6 @@
 
 import asyncio
 from collections.abc import AsyncIterator, Callable, Sequence
-from typing import TypeVar
 
 import msgspec
 
@@ -27,8 +26,6 @@ from swarmd.model.task import Task, TaskStatus
 from swarmd.ports import DiskFile
 from tests.unit.agent.scene import CLUSTER, WEB, change, complete
 
-T = TypeVar("T")
-
 
 class Middle:
     """Chance that always takes the middle."""
@@ -39,7 +36,7 @@ class Middle:
     def below(self, count: int) -> int:
         return count // 2
 
-    def shuffled(self, items: Sequence[T]) -> list[T]:
+    def shuffled[T](self, items: Sequence[T]) -> list[T]:
         return list(items)
 
     def token(self, size_bytes: int) -> bytes:
@@ -75,7 +72,7 @@ class MemoryDisk:
     def open(self, name: str) -> DiskFile:
         raise NotImplementedError(name)
 
-    async def run(self, call: Callable[[], T]) -> T:
+    async def run[T](self, call: Callable[[], T]) -> T:
         await asyncio.sleep(0.002)
         return call()
 

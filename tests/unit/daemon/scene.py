@@ -2,7 +2,6 @@
 
 import asyncio
 from collections.abc import Coroutine
-from typing import TypeVar
 
 from swarmd.daemon.daemon import Daemon
 from swarmd.model.cluster import ClusterSpec
@@ -11,7 +10,6 @@ from swarmd.sim.loop import SimLoop
 from swarmd.sim.world import Machine, World
 from swarmd.wire.swarm import InitRequest
 
-T = TypeVar("T")
 INIT = InitRequest(spec=ClusterSpec(name="default", labels={}))
 
 
@@ -24,7 +22,7 @@ class Scene:
         self.machine: Machine = self.world.machines[0]
         self._earlier: list[Process | None] = []
 
-    def run(self, work: Coroutine[object, object, T]) -> T:
+    def run[T](self, work: Coroutine[object, object, T]) -> T:
         """To its end."""
         return self.loop.run_until_complete(work)
 

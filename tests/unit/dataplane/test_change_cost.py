@@ -51,7 +51,7 @@ class Node:
         host = *self._host.of(plane), self._host.ipv6(plane)
         before = self._tables
         self._tables = (*host, self._rules.of(self._task).rules)
-        return "".join(map(changes, before, self._tables))
+        return "".join(map(changes, before, self._tables, strict=True))
 
 
 def lines_run(call):

@@ -4,7 +4,6 @@ import heapq
 import math
 import random
 from collections.abc import Callable, Iterable, Sequence
-from typing import TypeVar
 
 from swarmd.gossip import wire
 from swarmd.gossip.members import Changed, GossipCore, Output
@@ -12,8 +11,6 @@ from swarmd.gossip.messages import GossipMember, News
 from swarmd.gossip.outbox import Send
 from swarmd.gossip.settings import DEFAULTS, GossipSettings
 from swarmd.ports import Address, Seconds
-
-T = TypeVar("T")
 
 #: What a router makes of the port of whoever is behind it, and how long it remembers that.
 NAT_PORT = "61000"
@@ -34,7 +31,7 @@ class SeededRandom:
     def below(self, count: int) -> int:
         return self.source.randrange(count)
 
-    def shuffled(self, items: Sequence[T]) -> list[T]:
+    def shuffled[T](self, items: Sequence[T]) -> list[T]:
         return self.source.sample(items, len(items))
 
     def token(self, size_bytes: int) -> bytes:

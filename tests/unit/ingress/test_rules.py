@@ -37,7 +37,7 @@ def host_rules(wanted, taken=NONE_TAKEN):
 def test_a_backend_that_leaves_changes_the_chain_of_its_port_and_nothing_else() -> None:
     before = HostTables().of(plane())
     after = HostTables().of(without_tasks(plane(), {WEB_2}))
-    text = "".join(map(changes, before, after))
+    text = "".join(map(changes, before, after, strict=True))
     assert [" ".join(line.split()[:5]) for line in text.splitlines()] == [
         "flush chain ip swarmd tcp_8080",
         "add rule ip swarmd tcp_8080",

@@ -4,7 +4,7 @@ import asyncio
 import itertools
 from collections.abc import AsyncGenerator, Callable, Coroutine, Iterable, Iterator
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import pytest
 from msgspec.structs import replace
@@ -23,7 +23,6 @@ from tests.unit.daemon.swarm import API
 from tests.unit.kept_logs.helpers.swarm import CRASH, hosts
 from tests.unit.stacks.simulated import Shop, simulated
 
-T = TypeVar("T")
 Body = AsyncGenerator[bytes]
 SEARCH = "service logs --grep broken web"
 LINE = b"2100-01-01T00:00:00.000000000Z stdout F broken"
@@ -40,7 +39,7 @@ def shop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Shop]:
         yield made
 
 
-def run(shop: Shop, work: Coroutine[Any, Any, T]) -> T:
+def run[T](shop: Shop, work: Coroutine[Any, Any, T]) -> T:
     return shop.swarm.loop.run_until_complete(answer(shop.swarm.first, work))
 
 

@@ -6,11 +6,8 @@ import os
 import random
 from collections import deque
 from collections.abc import Awaitable, Callable, Sequence
-from typing import TypeVar
 
 from swarmd.ports import Disk, DiskFile, Peer
-
-T = TypeVar("T")
 
 
 class SeededRandom:
@@ -23,7 +20,7 @@ class SeededRandom:
     def below(self, count: int) -> int:
         return self._random.randrange(count)
 
-    def shuffled(self, items: Sequence[T]) -> list[T]:
+    def shuffled[T](self, items: Sequence[T]) -> list[T]:
         return self._random.sample(items, len(items))
 
     def token(self, size_bytes: int) -> bytes:
@@ -92,7 +89,7 @@ class MemoryDisk:
         self.files.setdefault(name, bytearray())
         return MemoryFile(self, name)
 
-    async def run(self, call: Callable[[], T]) -> T:
+    async def run[T](self, call: Callable[[], T]) -> T:
         async with self._turn:
             await asyncio.sleep(0.0005)
             await self.goes_on.wait()

@@ -1,14 +1,14 @@
 """`swarmd stop`, `start` and `restart`.  The leader carries them out, and these commands wait."""
 
 import math
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Any
 
 import click
 
 from swarmd import compose
 from swarmd.cli.board import Board
-from swarmd.cli.command import Function, Session, command, switch
+from swarmd.cli.command import Session, command, switch
 from swarmd.cli.commands.daily.target import Target, get_container_id, has_ended, warn
 from swarmd.cli.warning_log import WarningLog
 from swarmd.client.http import Client, Json, filters, path
@@ -38,7 +38,7 @@ _WAIT_TIMEOUT = click.option(
 )
 
 
-def _add_stop_flags(function: Function) -> Function:
+def _add_stop_flags[F: Callable[..., Any]](function: F) -> F:
     for add in (
         _DRY_RUN,
         _RENEW,

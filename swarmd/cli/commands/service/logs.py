@@ -8,13 +8,13 @@ covers the logs that nodes have kept of ended tasks.
 
 import re
 import sys
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any
 
 import click
 
-from swarmd.cli.command import Function, Session, command, switch
+from swarmd.cli.command import Session, command, switch
 from swarmd.cli.commands.stack.manage import valid_name
 from swarmd.cli.flags import parse
 from swarmd.cli.format.tables import Json, short_id
@@ -78,7 +78,7 @@ _FLAGS = (
 )
 
 
-def _with_flags(function: Function) -> Function:
+def _with_flags[F: Callable[..., Any]](function: F) -> F:
     for flag in reversed(_FLAGS):
         function = flag(function)
     return function

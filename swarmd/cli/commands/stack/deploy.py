@@ -1,6 +1,6 @@
 """`swarmd stack deploy` and `plan`: their flags and output.  The steps are in `swarmd.deploy`."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -8,7 +8,6 @@ import click
 
 from swarmd import compose
 from swarmd.cli.command import (
-    Function,
     Parsed,
     Session,
     command,
@@ -39,7 +38,7 @@ if TYPE_CHECKING:
 _WITH_A_PLAN = {"plan", "detach", "quiet", "atomic", "timeout", "message"}
 
 
-def _add_flags(function: Function) -> Function:
+def _add_flags[F: Callable[..., Any]](function: F) -> F:
     """Add the flags that decide what is deployed, which `deploy` and `plan` share."""
     for add in (
         click.option(

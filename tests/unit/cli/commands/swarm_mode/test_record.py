@@ -107,7 +107,7 @@ def is_part(stored, read):
     if isinstance(stored, dict):
         return all(key in read and is_part(part, read[key]) for key, part in stored.items())
     if isinstance(stored, list):
-        return len(stored) == len(read) and all(map(is_part, stored, read))
+        return len(stored) == len(read) and all(map(is_part, stored, read, strict=True))
     return stored == read
 
 
