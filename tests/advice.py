@@ -32,6 +32,7 @@ from swarmd.sim.workloads.client import answer
 from swarmd.sim.world import Machine
 from tests.unit.cli.conftest import Ran
 from tests.unit.daemon.swarm import API, Swarm
+lazy from swarmd.lib.advice import decode_advice
 
 #: A command stands in quotes, or ends a line: alone, or after a colon.
 _COMMAND = re.compile(
@@ -81,8 +82,6 @@ def parse_command(args: Sequence[str]) -> None:
 
 def check_steps(body: bytes) -> None:
     """The steps of a refusal, or of a list of problems, must parse and have the safe ones first."""
-    from swarmd.lib.advice import decode_advice  # noqa: PLC0415 - the release has no steps
-
     answered = json.loads(body)
     for advice in map(decode_advice, answered if isinstance(answered, list) else [answered]):
         assert advice is not None, answered

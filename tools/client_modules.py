@@ -26,8 +26,8 @@ _ONLY_ON_LINUX = {
 
 
 def list_modules() -> list[str]:
-    """Return the client's modules, and all that they import, also inside functions."""
-    graph = grimp.build_graph("swarmd", exclude_type_checking_imports=True, cache_dir=None)
+    """Return the client's modules, and all that they import, also lazily."""
+    graph = grimp.build_graph("swarmd", cache_dir=None)
     pending = [module for package in _PACKAGES for module in graph.find_descendants(package)]
     found = set()
     while pending:

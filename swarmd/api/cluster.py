@@ -4,10 +4,8 @@ The daemon implements `Cluster`.  The handlers of a `Call` run on the leader: `l
 sends their requests there.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Mapping, Sequence
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 from urllib.parse import unquote
 
 import msgspec
@@ -36,10 +34,10 @@ from swarmd.store.sequencer import Write
 from swarmd.store.view import View
 from swarmd.wire.node import ManagerStatus
 from swarmd.wire.swarm import InitRequest, JoinRequest, Standing
-
-if TYPE_CHECKING:
-    from swarmd.dispatcher.control.work_queue import WorkQueue
-    from swarmd.health.find import Found
+lazy from swarmd.api.access.writes import check_changes
+lazy from swarmd.api.writes.policies import apply_policies
+lazy from swarmd.dispatcher.control.work_queue import WorkQueue
+lazy from swarmd.health.find import Found
 
 #: Computes a request's changes from a view and the cluster time; raises SwarmError to refuse.
 type Decide = Callable[[View, Timestamp], Sequence[Change]]
@@ -196,8 +194,6 @@ class Call:
 
     def permitted(self, view: View, changes: Sequence[Change], now: Timestamp) -> Sequence[Change]:
         """Return the changes if the caller may make them.  Raises NotPermittedError."""
-        from swarmd.api.access.writes import check_changes  # noqa: PLC0415 - manager code
-
         return check_changes(view, changes, now, self.request.caller)
 
     async def write(self, decide: Decide) -> None:
@@ -205,8 +201,6 @@ class Call:
 
         A call may write only once, because its request id identifies the write.
         """
-        from swarmd.api.writes.policies import apply_policies  # noqa: PLC0415 - manager code
-
         assert not self.index, "a request is one write"
 
         def with_revisions(view: View, now: Timestamp) -> Sequence[Change]:

@@ -50,11 +50,10 @@ from swarmd.ports import Crypto
 from swarmd.routes.samples import ProxyCalls
 from swarmd.store.entry import Kind
 from swarmd.volumes.take_over.calls import TakeOverCalls
+lazy from swarmd.api.extensions import branches
 
 
 async def _answer_branch(name: str, call: Call) -> Response:
-    from swarmd.api.extensions import branches  # noqa: PLC0415 - most swarms follow no branch
-
     return await branches.HANDLERS[name](call)
 
 

@@ -32,6 +32,7 @@ from swarmd.net.tls import TLSProtocol
 from swarmd.ports import Credentials, Crypto, Seconds
 from swarmd.store.view import View
 from swarmd.wire.swarm import Standing
+lazy from swarmd.ca import api_certificates
 
 log = logging.getLogger(__name__)
 
@@ -211,8 +212,6 @@ class RemoteApi:
         credentials_by_name = {}
         _, signing_key = cluster.signing_root
         if signing_key:
-            from swarmd.ca import api_certificates  # noqa: PLC0415 - manager code
-
             local_names = filter(_HOST_NAME.fullmatch, ("localhost", platform.node()))
             names = (*settings.names, *local_names, advertised, *sorted(self._addresses()))
             certificate, key = api_certificates.server_certificate(

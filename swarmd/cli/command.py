@@ -12,7 +12,7 @@ Exit codes: 125 for a flag that is not understood, 1 for everything else (`Usage
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import cached_property
 from importlib import import_module
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 from click.core import ParameterSource
@@ -21,11 +21,10 @@ from swarmd.errors import ErrorCode, InvalidArgumentError, SwarmError
 from swarmd.lib.advice import NextStep
 from swarmd.lib.printable import quote_word
 from swarmd.old_errors import drop_rpc_prefix
-
-if TYPE_CHECKING:
-    from swarmd.client.http import Client
-    from swarmd.compose.pin import Pin
-
+lazy from swarmd.cli import suggestions
+lazy from swarmd.cli.help.page import write_sections
+lazy from swarmd.client.http import Client
+lazy from swarmd.compose.pin import Pin
 
 #: The environment variable by which a shell requests completions.
 COMPLETION_VARIABLE = "_SWARMD_COMPLETE"
@@ -87,8 +86,6 @@ class Session:
         """The daemon's client, imported on first use so that `--help` stays fast."""
         if self._given_client is not None:
             return self._given_client
-        from swarmd.client.http import Client  # noqa: PLC0415 - see above
-
         return Client(self.host)
 
     def pin_host(self) -> None:
@@ -269,8 +266,6 @@ def _add_to_refused_command(step: NextStep, ctx: click.Context) -> NextStep:
 def _write_help(
     ctx: click.Context, formatter: click.HelpFormatter, summaries: Mapping[str, str]
 ) -> None:
-    from swarmd.cli.help.page import write_sections  # noqa: PLC0415 - only help needs it
-
     write_sections(ctx, formatter, summaries)
 
 
@@ -358,8 +353,6 @@ class _Parser:
             return
 
     def _suggest(self, typed: str) -> str:
-        from swarmd.cli import suggestions  # noqa: PLC0415 - only mistakes need it
-
         long_flags = [name[2:] for name in self._options if name.startswith("--")]
         meant = suggestions.flags_meant(typed, long_flags)
         return suggestions.question([f"--{name}" for name in meant])
@@ -523,8 +516,6 @@ class LazyGroup(click.Group):
         )
 
     def _suggest(self, ctx: click.Context, typed: str) -> str:
-        from swarmd.cli import suggestions  # noqa: PLC0415 - only mistakes need it
-
         meant = self._find_in_groups(ctx, typed)
         is_root = not ctx.parent
         if is_root and not meant and suggestions.is_of_engines(typed):

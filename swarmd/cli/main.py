@@ -20,6 +20,9 @@ from swarmd.errors import SwarmError
 from swarmd.lib.advice import format_step
 from swarmd.lib.printable import in_lines
 from swarmd.linux.core_dumps import dump_no_core
+lazy from swarmd import __version__
+lazy from swarmd.cli.commands.completion import answer
+lazy from swarmd.client.files import explained
 
 #: If a user types a subcommand without its group, the groups are suggested in this order.
 _GROUPS = {
@@ -444,8 +447,6 @@ def _start(ctx: click.Context, /, **flags: object) -> None:
 
 def _show_version(ctx: click.Context, _: click.Parameter, is_wanted: bool) -> None:
     if is_wanted:
-        from swarmd import __version__  # noqa: PLC0415 - only this flag needs it
-
         click.echo(f"swarmd version {__version__}")
         ctx.exit(0)
 
@@ -486,8 +487,6 @@ def run(args: list[str]) -> int:
         lines = [line for step in steps for line in format_step(step)]
         return _report_failure("\n  ".join((cause, *lines)), 1)
     except OSError as error:
-        from swarmd.client.files import explained  # noqa: PLC0415 - most commands meet no such error
-
         return _report_failure(explained(error), 1)
     except KeyboardInterrupt, click.Abort:
         return 130
@@ -502,8 +501,6 @@ def main() -> NoReturn:
     dump_no_core()  # many commands hold secrets, passwords or keys
     instruction = os.environ.get(COMPLETION_VARIABLE)
     if instruction:
-        from swarmd.cli.commands.completion import answer  # noqa: PLC0415 - only shells need it
-
         sys.exit(answer(root, instruction))
     status = run(sys.argv[1:])
     gc.freeze()  # Otherwise the interpreter collects garbage in all modules before it exits.

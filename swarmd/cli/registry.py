@@ -5,6 +5,7 @@ import json
 import os
 
 import click
+lazy from docker import auth, errors
 
 from swarmd.errors import UnavailableError
 from swarmd.model.names import BUILT, registry_of
@@ -23,8 +24,6 @@ def auth_header(image: str) -> dict[str, str]:
     """
     if image.startswith(BUILT):  # An image that `swarmd up` has built is in no registry.
         return {}
-    from docker import auth, errors  # noqa: PLC0415 - 150 ms, and only wanted with --with-registry-auth
-
     registry = registry_of(image)
     try:
         login = (

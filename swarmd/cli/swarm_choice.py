@@ -6,7 +6,7 @@ user's choice must agree with the pin.  Without a choice or a pin, the default s
 """
 
 from functools import cached_property
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 import click
 from click.core import ParameterSource
@@ -17,10 +17,8 @@ from swarmd.client.named_swarms import DEFAULT, open_host, read_record
 from swarmd.defaults import API_HOST
 from swarmd.errors import InvalidArgumentError, SwarmError
 from swarmd.lib.printable import one_line
-
-if TYPE_CHECKING:
-    from swarmd.client.http import Client
-    from swarmd.compose.pin import Pin
+lazy from swarmd.client.http import Client
+lazy from swarmd.compose.pin import Pin
 
 HOST_OPTION = click.Option(
     ["-H", "--host"],

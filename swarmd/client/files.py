@@ -4,6 +4,8 @@ import io
 import sys
 from pathlib import Path
 
+lazy from yaml.reader import Reader, ReaderError
+
 from swarmd.errors import InvalidArgumentError
 from swarmd.model.limits import PAYLOAD_BYTES, payload_problem
 
@@ -49,8 +51,6 @@ def text(name: str) -> str:
 
 def yaml_text(name: str) -> str:
     """Do what `text` does for a YAML file, in any encoding that PyYAML reads."""
-    from yaml.reader import Reader, ReaderError  # noqa: PLC0415 - slow to import
-
     data = _read_text_bytes(name)
     try:
         encoding = Reader(data).encoding

@@ -13,7 +13,8 @@ import os
 import socket
 from collections.abc import Iterator, Mapping, Sequence
 from io import BufferedReader
-from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
+from typing import Any, NamedTuple, Protocol
+lazy from urllib.parse import unquote
 
 from swarmd.defaults import (
     API_HOST,
@@ -35,10 +36,10 @@ from swarmd.lib.advice import Advice, decode_advice
 from swarmd.model.labels import TRAFFIC_LABELS
 from swarmd.model.settings import API_LABELS, PUBLISH_ON
 from swarmd.old_errors import resolve_code
-
-if TYPE_CHECKING:
-    from swarmd.client.duplex import Duplex
-    from swarmd.client.ssh import Tunnel
+lazy from swarmd.client import duplex, https
+lazy from swarmd.client.duplex import Duplex
+lazy from swarmd.client.ssh import Tunnel, forwarded
+lazy from swarmd.model.features import OLDEST_LEVEL, WAY_UP
 
 #: A JSON object of the API.
 Json = dict[str, Any]
@@ -242,8 +243,6 @@ class Client:
         """
         if self.host in _is_docker_by_host:
             return
-        from swarmd.model.features import OLDEST_LEVEL, WAY_UP  # noqa: PLC0415 - slow to import
-
         try:
             response = self.call("GET", "/_ping")
             response.read()
@@ -322,8 +321,6 @@ class Client:
         method, path, query, headers, body = request
         data = _encoded(body)
         if self.host.startswith("https://"):
-            from swarmd.client import https  # noqa: PLC0415 - slow to import
-
             connection = https.connected(self.host, self._patience_s)
             headers = {**(headers or {}), "Authorization": f"Bearer {https.token(self.host)}"}
         else:
@@ -366,8 +363,6 @@ class Client:
 
         Raises as `call` does, and OSError.
         """
-        from swarmd.client import duplex, https  # noqa: PLC0415 - slow to import
-
         self._check_request("POST", path, body)
         data = _encoded(body)
         headers = {"Upgrade": "tcp", **self.own_headers}
@@ -475,8 +470,6 @@ def local_host(host: str) -> str:
         return host
     if isinstance(host, SwarmHost):
         return f"unix://{host.managers.choose().path}"
-    from swarmd.client.ssh import forwarded  # noqa: PLC0415 - slow to import
-
     return f"unix://{forwarded(host)}"
 
 
@@ -545,8 +538,6 @@ def _encode_head(
 
 
 def _read_error(response: Response) -> ApiError:
-    from urllib.parse import unquote  # noqa: PLC0415 - slow to import
-
     code = response.headers.get(ERROR_CODE_HEADER, "")
     grants = unquote(response.headers.get(MISSING_GRANTS_HEADER, "")).splitlines()
     message, advice = _read_refusal(response)

@@ -11,6 +11,8 @@ from typing import Any
 
 from swarmd.client import remembered
 from swarmd.errors import InvalidArgumentError, StateError
+lazy from swarmd.client.https import bind_token
+lazy from swarmd.client.managers import open_swarm
 
 #: The swarm that commands go to if nothing names another.
 DEFAULT = "default"
@@ -71,12 +73,8 @@ def open_host(name: str, say: Callable[[str], None], *, is_pinned: bool = False)
     record = read_record(name)
     host: str = record["Host"]
     if host.startswith("ssh://"):
-        from swarmd.client.managers import open_swarm  # noqa: PLC0415 - slow to import
-
         return open_swarm(say, is_pinned=is_pinned, record_name=record_name(name))
     if host.startswith("https://") and name != DEFAULT:
-        from swarmd.client.https import bind_token  # noqa: PLC0415 - slow to import
-
         source = f"the Token in {remembered.file(record_name(name))}"
         return bind_token(host, str(record.get("Token", "")), source)
     return host

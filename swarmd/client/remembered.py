@@ -9,6 +9,7 @@ reboots  how far `node reboot` has come
 import json
 import os
 from typing import Any
+lazy from pathlib import Path
 
 from swarmd.defaults import API_HOST
 from swarmd.errors import StateError
@@ -40,8 +41,6 @@ def read(name: str) -> dict[str, Any]:
 
 def keep(name: str, content: dict[str, Any]) -> None:
     """Replace a file's content atomically.  Only the user can read the file."""
-    from pathlib import Path  # noqa: PLC0415 - slow to import
-
     temporary = Path(f"{file(name)}.{os.getpid()}")
     temporary.parent.mkdir(parents=True, exist_ok=True)
     temporary.unlink(missing_ok=True)

@@ -38,6 +38,7 @@ from swarmd.model.networking.port_addresses import (
 )
 from swarmd.model.settings import PUBLISH_ON
 from swarmd.model.storage.per_slot import expand_per_slot
+lazy from swarmd.model.scheduling.constraints import parse
 
 IMAGE_LABEL = STACK_IMAGE_LABEL
 
@@ -211,8 +212,6 @@ class _Converter:
         The daemon would refuse it too, but only after the earlier services had been deployed.
         """
         for constraint in constraints:
-            from swarmd.model.scheduling.constraints import parse  # noqa: PLC0415 - slow to import
-
             try:
                 parse(constraint)
             except InvalidArgumentError as error:

@@ -2,16 +2,14 @@
 
 import ipaddress
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from typing import TYPE_CHECKING, Final, Literal, NamedTuple
+from typing import Final, Literal, NamedTuple
 
 from swarmd.compose import api
 from swarmd.compose.convert import StackSpecs
 from swarmd.compose.errors import ComposeError
 from swarmd.lib.advice import NextStep
 from swarmd.model.names import NAMESPACE_LABEL, VXLAN_IDS
-
-if TYPE_CHECKING:  # `stack deploy` needs none of it
-    from swarmd.compose.project.data import Swarm
+lazy from swarmd.compose.project.data import Swarm
 
 _BOOLEAN_KEYS: Mapping[Literal["Internal", "Attachable"], str] = {
     "Internal": "internal",

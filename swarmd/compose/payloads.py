@@ -18,6 +18,7 @@ from swarmd.compose.reading.document import Json, Place
 from swarmd.errors import InvalidArgumentError
 from swarmd.model.limits import payload_problem
 from swarmd.model.names import NAMESPACE_LABEL, payload_name_problem
+lazy from swarmd.wire.templates import TemplateError, check_payload
 
 type Kind = Literal["secret", "config"]
 type Section = Literal["secrets", "configs"]
@@ -169,9 +170,6 @@ class _Source:
         """Read the data.  Raises ComposeError if it is missing, too large, or an invalid template."""
         data = self._read()
         if self.entry.get("template_driver"):
-            # Import only when needed: this import would take a quarter of a deployment's time.
-            from swarmd.wire.templates import TemplateError, check_payload  # noqa: PLC0415
-
             try:
                 check_payload(data, is_secret=self.kind == "secret")
             except TemplateError as error:

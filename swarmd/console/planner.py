@@ -23,6 +23,7 @@ from swarmd.deploy.steps import Options, prepare, send
 from swarmd.errors import ErrorCode, InvalidArgumentError, SwarmError
 from swarmd.lib.printable import in_lines
 from swarmd.model.deployment.project import Source
+lazy from swarmd.console import chores, installer, projects
 
 
 def main() -> None:
@@ -42,12 +43,8 @@ def main() -> None:
     plan = None
     try:
         if "app" in job:
-            from swarmd.console import installer  # noqa: PLC0415 - slow to import
-
             plan = installer.run(Client(host), job["app"], notes.append)
         elif "chore" in job:
-            from swarmd.console import chores  # noqa: PLC0415 - slow to import
-
             plan = chores.run(Client(host), job["chore"])
         else:
             plan = _handle_upload(Client(host), notes.append, job)
@@ -70,8 +67,6 @@ def _handle_upload(client: Client, warn: Callable[[str], None], job: Json) -> Js
     deployed = fetch_project(client, job["stack"])
     job = {"version": "", **job}
     if deployed.is_compose or deployed.source is not Source.FILES or job["version"]:
-        from swarmd.console import projects  # noqa: PLC0415 - slow to import
-
         return projects.run(client, job, deployed, warn)
     del job["version"]
     return _plan(PlannedClient(client.host), warn, **job)

@@ -6,13 +6,10 @@ documented there.  Production and the simulator run this same class; they differ
 objects that do all I/O.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import AsyncGenerator, Mapping, Sequence
 from functools import cached_property
-from typing import TYPE_CHECKING
 
 from swarmd.api.access.discovery import Discovery
 from swarmd.api.cluster import SelectTasks
@@ -65,19 +62,18 @@ from swarmd.wire.errors import (
 )
 from swarmd.wire.node import ManagerStatus
 from swarmd.wire.swarm import InitRequest, JoinRequest, Standing
-
-if TYPE_CHECKING:
-    from swarmd.api.extensions.http_routes import RouteHandlers
-    from swarmd.api.extensions.images import ImageHandlers
-    from swarmd.api.extensions.take_over import TakeOverHandlers
-    from swarmd.api.extensions.usage import UsageHandlers
-    from swarmd.api.extensions.volumes import VolumeHandlers
-    from swarmd.api.handlers import ClusterHandlers
-    from swarmd.daemon.manager_api import ManagerApi
-    from swarmd.dispatcher.control.work_queue import WorkQueue
-    from swarmd.health.find import Found
-    from swarmd.manager.leader_loops import LeaderLoops
-    from swarmd.manager.manager import Manager
+lazy from swarmd.api.extensions.http_routes import RouteHandlers
+lazy from swarmd.api.extensions.images import ImageHandlers
+lazy from swarmd.api.extensions.take_over import TakeOverHandlers
+lazy from swarmd.api.extensions.usage import UsageHandlers
+lazy from swarmd.api.extensions.volumes import VolumeHandlers
+lazy from swarmd.api.handlers import ClusterHandlers
+lazy from swarmd.daemon.lifecycle import init, recover, restore
+lazy from swarmd.daemon.manager_api import ManagerApi
+lazy from swarmd.dispatcher.control.work_queue import WorkQueue
+lazy from swarmd.health.find import Found
+lazy from swarmd.manager.leader_loops import LeaderLoops
+lazy from swarmd.manager.manager import Manager
 
 log = logging.getLogger(__name__)
 
@@ -118,8 +114,6 @@ class Daemon:
     @cached_property
     def manager_api(self) -> ManagerApi:
         """The handlers that answer from a manager's state."""
-        from swarmd.daemon.manager_api import ManagerApi  # noqa: PLC0415 - manager code
-
         return ManagerApi(self, self._ports, self._get_manager_node)
 
     @property
@@ -421,8 +415,6 @@ class Daemon:
     async def init(self, request: InitRequest) -> NodeID:
         """See `Cluster`."""
         await self._ports.load_manager_code()
-        from swarmd.daemon.lifecycle import init, recover  # noqa: PLC0415 - manager code
-
         async with self._runner.changing:
             if self.node is not None and request.force_new_cluster:
                 node_id = await recover.begin(request, self._runner)
@@ -488,8 +480,6 @@ class Daemon:
     async def restore(self, state: State, request: InitRequest, *, force: bool = False) -> NodeID:
         """See `Keeping`."""
         await self._ports.load_manager_code()
-        from swarmd.daemon.lifecycle import init, restore  # noqa: PLC0415 - manager code
-
         async with self._runner.changing:
             addresses = await self._prepare(request)
             node_id = await restore.begin(state, addresses, self._runner, force=force)

@@ -20,6 +20,9 @@ from swarmd.daemon.daemon import Daemon
 from swarmd.daemon.lifecycle.leave import depart
 from swarmd.linux.thread import run_in_new_thread
 from swarmd.ports.follower import FollowerJob, FollowerResult
+lazy from swarmd.api.extensions import doctor_report
+lazy from swarmd.api.extensions.doctor import Doctor
+lazy from swarmd.daemon.follower import run_follower
 
 
 async def load_manager_code() -> None:
@@ -29,7 +32,7 @@ async def load_manager_code() -> None:
     """
 
     def load() -> None:
-        import swarmd.daemon.manager_code  # noqa: F401, PLC0415
+        import swarmd.daemon.manager_code  # noqa: F401, PLC0415 - in this thread
 
     await run_in_new_thread("imports", load)
     linecache.clearcache()  # Free the source code that `raft/pinned.py` has read.
@@ -48,8 +51,6 @@ class DeferredFollower:
 
     async def run(self, job: FollowerJob, token_digest: str) -> FollowerResult:
         """See `Follower`."""
-        from swarmd.daemon.follower import run_follower  # noqa: PLC0415 - seldom used
-
         return await run_follower(job, partial(self.make_protocol, token_digest))
 
 
@@ -88,14 +89,10 @@ class DeferredHandlers:
         return await self._loaded_handlers[name](request)
 
     async def _examine_this_node(self, request: Request) -> Response:
-        from swarmd.api.extensions import doctor_report  # noqa: PLC0415 - seldom used
-
         nodes = await self._daemon.examine(is_local=request.flag("local"))
         return respond.json(doctor_report.report_without_records(nodes, self._daemon.standing()))
 
     def _make_handlers(self) -> Mapping[str, Handler]:
-        from swarmd.api.extensions.doctor import Doctor  # noqa: PLC0415 - manager code
-
         daemon = self._daemon
         return merge_handlers(
             *self._common_handlers,

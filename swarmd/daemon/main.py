@@ -92,6 +92,7 @@ from swarmd.routes.acme import AcmeClient
 from swarmd.routes.haproxy.process import HAProxy
 from swarmd.volumes.restic import Restic
 from swarmd.volumes.volume_files import HostVolumeFiles
+lazy from swarmd.daemon.metrics_server import exporting
 
 log = logging.getLogger(__name__)
 
@@ -368,8 +369,6 @@ async def _serve(
         stack.callback(node_logs.close)
         stack.push_async_callback(remote_containers.close)
         if config.metrics_addr:
-            from swarmd.daemon.metrics_server import exporting  # noqa: PLC0415 - off by default
-
             await stack.enter_async_context(exporting(daemon, config.metrics_addr))
         # The node touches its files and the machine only when all sockets are bound.
         async with server:

@@ -1,7 +1,7 @@
 """All the code that only managers need.  A worker does not import this module.
 
-`Ports.load_manager_code` imports it in a thread.  After that, an import of one of these modules
-inside a function costs nothing.
+`Ports.load_manager_code` imports it in a thread.  After that, a lazy import of one of these
+modules costs nothing.
 """
 
 from swarmd.api.extensions import doctor

@@ -8,7 +8,7 @@ import contextlib
 import functools
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING, cast
+from typing import cast
 
 import msgspec
 
@@ -37,9 +37,7 @@ from swarmd.deploy.ship import build_and_ship
 from swarmd.deploy.ship.copies import PendingCopies
 from swarmd.deploy.steps import Options, send
 from swarmd.deploy.up import set_home
-
-if TYPE_CHECKING:
-    from swarmd.deploy.take_over.switch import Switch
+lazy from swarmd.deploy.take_over.switch import Switch
 
 #: How long to wait for changed files to arrive in their volumes, if the caller does not wait for
 #: the deployment itself.
@@ -177,8 +175,6 @@ class Execution:
                 self.wait(self.sent)
 
     def _make_switch(self) -> Switch:
-        from swarmd.deploy.take_over.switch import Switch  # noqa: PLC0415 - slow to import
-
         assert self.plan.take_over is not None
         return Switch(self.client, self.plan.take_over, self.messages)
 

@@ -21,6 +21,7 @@ from swarmd.linux.ca_roots import read_roots
 from swarmd.linux.sandbox import enter_sandbox
 from swarmd.model.deployment.branch import BranchSpec
 from swarmd.ports.follower import FollowerJob, FollowerResult
+lazy from swarmd.deploy.followed_commit import send_commit
 
 _CHECKOUT = Path("/repository")
 _RESOLVER_FILES = ("/etc/hosts", "/etc/resolv.conf")
@@ -61,8 +62,6 @@ def main(socket_path: Path) -> None:
         raise ProgramError(f"{error.failure}. {_LOGIN_ADVICE}") from error
     result = FollowerResult(commit=commit)
     if job.commit:
-        from swarmd.deploy.followed_commit import send_commit  # noqa: PLC0415 - slow to import
-
         result = send_commit(f"unix://{FOLLOWER_SOCKET}", _CHECKOUT, job, spec)
     sys.stdout.buffer.write(msgspec.json.encode(result))
 

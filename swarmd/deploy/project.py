@@ -7,7 +7,7 @@ import stat
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Self
+from typing import Any, Self
 
 from swarmd import compose
 from swarmd.client.files import STDIN, explained, payload_data, text, yaml_text
@@ -21,9 +21,8 @@ from swarmd.deploy.files import load_files
 from swarmd.deploy.messages import SILENT, record_warnings
 from swarmd.errors import InvalidArgumentError
 from swarmd.model.storage.folders import FINDER_FILE
-
-if TYPE_CHECKING:
-    from swarmd.compose.project.versions import Scan
+lazy from swarmd.compose.project.versions import Scan
+lazy from swarmd.deploy.folder_scans import scan_folder
 
 _DEFAULT_FILES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
 _OVERRIDE_FILES = (
@@ -190,8 +189,6 @@ class Project:
         self, folder: Folder, owner: tuple[int, int] | None, parts: Collection[str] = (), /
     ) -> Scan | None:
         """Scan a folder with `scan_folder`.  A subclass returns None to keep the deployed version."""
-        from swarmd.deploy.folder_scans import scan_folder  # noqa: PLC0415 - slow to import
-
         return scan_folder(self.folder, folder, owner, parts)
 
     def _read_and_record(self, name: str) -> str:

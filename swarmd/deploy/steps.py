@@ -40,6 +40,7 @@ from swarmd.errors import ErrorCode, PreconditionError, SwarmError
 from swarmd.lib.printable import in_lines
 from swarmd.model.containers.task_api import socket_warning
 from swarmd.model.names import BUILT, NAMESPACE_LABEL
+lazy from swarmd.deploy.generated import check_generated
 
 #: A request has at most 16 MiB, and the writes add their headers to the specs.
 _MAX_DRY_RUN_BYTES = 12 << 20
@@ -82,8 +83,6 @@ def prepare(
         check_unset_variables(loaded, specs, {spec["Name"]: spec for spec in deployed})
         check_unset_in_configs(loaded, specs, lambda _: _fetch_payloads(client, specs.configs))
     if specs.secrets.generators:
-        from swarmd.deploy.generated import check_generated  # noqa: PLC0415 - slow to import
-
         check_generated(client, specs, messages.warn)
     notes = placement_notes(specs)
     if notes and client.fetch_swarm_info().get("Nodes", 0) > 1:

@@ -12,7 +12,7 @@ import json
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, NamedTuple, Self
+from typing import NamedTuple, Self
 
 from swarmd.client.digests import SAME_REASON
 from swarmd.client.http import Json
@@ -24,10 +24,7 @@ from swarmd.model.deployment.project import COMPOSE, START_DEADLINE
 from swarmd.model.names import BUILT, short_image
 from swarmd.model.storage.folders import DATA_DIRECTORY, FILE_SUFFIX
 from swarmd.model.storage.volumes import REPLICA_SUFFIX, SHARED_HOME, UNNAMED
-
-if TYPE_CHECKING:
-    from swarmd.deploy.planner.plan import Plan
-
+lazy from swarmd.deploy.planner.plan import Plan
 
 _SUBPATH = re.compile(r'"Subpath": ("(?:[^"\\]|\\.)*")')
 #: The labels that `up` adds and removes by itself.

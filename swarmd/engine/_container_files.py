@@ -2,6 +2,7 @@
 
 import io
 import posixpath
+lazy import tarfile
 
 from swarmd.engine.calls import EngineCalls
 from swarmd.errors import EngineError
@@ -12,8 +13,6 @@ _MAX_LINKS = 4
 
 async def read_text(calls: EngineCalls, container_id: str, path: str) -> str:
     """Implement `Engine.read_text`."""
-    import tarfile  # noqa: PLC0415 - most daemons never need it
-
     for _ in range(_MAX_LINKS):
         archive = await _fetch_archive(calls, container_id, path)
         if not archive:

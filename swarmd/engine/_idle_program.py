@@ -7,6 +7,7 @@ in the smallest file that Linux executes.
 import io
 import struct
 from typing import NamedTuple
+lazy import tarfile
 
 #: Where the image has the program.
 PATH = "/sleep"
@@ -85,8 +86,6 @@ def build_program(architecture: str) -> bytes:
 
 def build_archive(architecture: str) -> bytes:
     """Return the image's files as a tar archive.  It is empty if there is no program."""
-    import tarfile  # noqa: PLC0415 - an idle worker does without it
-
     content = io.BytesIO()
     with tarfile.open(fileobj=content, mode="w") as archive:
         if exists_for(architecture):

@@ -9,6 +9,7 @@ import hashlib
 import re
 from collections.abc import Callable, Container, Iterable, Iterator
 from typing import NamedTuple
+lazy import tarfile
 
 import msgspec
 
@@ -127,8 +128,6 @@ def _format_platform(config: _Document, listed: _Platform | None) -> str:
 
 def make_tar_header(name: str, size: int, mode: int = 0o644) -> bytes:
     """Return the block that begins a file in a tar archive."""
-    import tarfile  # noqa: PLC0415 - an idle daemon does not need it
-
     info = tarfile.TarInfo(name)
     info.size = size
     info.mode = mode
@@ -234,8 +233,6 @@ class Rewriter:
         return data
 
     def _begin_file(self, block: bytes) -> bytes:
-        import tarfile  # noqa: PLC0415 - an idle daemon does not need it
-
         if not any(block):
             self._has_ended = True
             return b""

@@ -6,6 +6,7 @@ Docker's API does not return them, and the classic image store leaves them out o
 import asyncio
 import contextlib
 from pathlib import Path
+lazy import tomllib
 
 from swarmd.engine.archive import DIGEST, DOCUMENT_BYTES, manifests_under
 
@@ -16,8 +17,6 @@ _DEFAULT_DIR = "/var/lib/containerd"
 
 async def containerd_dir() -> str:
     """Return the host's containerd data directory, which the engine's `data-root` does not move."""
-    import tomllib  # noqa: PLC0415 - seldom used
-
     try:
         config = tomllib.loads(await asyncio.to_thread(_CONFIG.read_text))
     except OSError, ValueError:  # containerd needs no file, and does not start with a bad one

@@ -18,6 +18,7 @@ from swarmd.lib.redact import redacted
 from swarmd.linux import programs
 from swarmd.model.containers.grants import allow_flags, program_grant
 from swarmd.ports.registries import Account, Manifest
+lazy from swarmd.engine import tags
 
 #: The variables of swarmd's environment by which the clouds' programs find their settings.
 _PASSED_VARIABLES = re.compile(r"(AWS|AZURE|CLOUDSDK|GOOGLE)_\w+|DOCKER_CONFIG")
@@ -52,14 +53,10 @@ class EngineRegistries:
 
     async def fetch_digest(self, image: str, auth: str) -> str:
         """See `Registries.fetch_digest`."""
-        from swarmd.engine import tags  # noqa: PLC0415 - most swarms follow no tag
-
         return await tags.fetch_digest(self._path, image, auth)
 
     async def fetch_manifests(self, image: str, auth: str) -> Sequence[Manifest]:
         """See `Registries.fetch_manifests`."""
-        from swarmd.engine import tags  # noqa: PLC0415
-
         return await tags.fetch_manifests(self._path, image, auth)
 
     async def ask_program(self, name: str, server: str) -> Account:

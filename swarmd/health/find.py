@@ -59,6 +59,7 @@ from swarmd.model.settings import is_one_off
 from swarmd.ports import Crypto, Timestamp
 from swarmd.stacks.progress import Judge
 from swarmd.store.view import View
+lazy from swarmd.health import images
 
 #: A task's error or its health check's output may be long.
 _MAX_CAUSE_CHARS = 500
@@ -208,8 +209,6 @@ def _hide_values(view: View, problem: Problem) -> str:
 
 def _find_image_problems(view: View, service: Service) -> Iterator[Problem]:
     if service.following:
-        from swarmd.health import images  # noqa: PLC0415 - most swarms follow no tag
-
         yield from images.find_image_problems(view, service, service.following)
 
 

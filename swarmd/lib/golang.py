@@ -7,6 +7,7 @@ Each parser raises ValueError with the same message as the Go parser that Docker
 import math
 import re
 from datetime import datetime
+lazy from decimal import Decimal
 
 _UNITS_NS = {
     "ns": 1,
@@ -180,8 +181,6 @@ def number_text(value: float) -> str:
     """Format a YAML number as Go prints it: `1.10` → `1.1`, `2500000.0` → `2.5e+06`."""
     if isinstance(value, int) or not math.isfinite(value):
         return {"inf": "+Inf", "-inf": "-Inf", "nan": "NaN"}.get(str(value), str(value))
-    from decimal import Decimal  # noqa: PLC0415 - few files have a fraction where text belongs
-
     shortest = Decimal(repr(value)).normalize()
     if not value or -4 <= shortest.adjusted() < _FIRST_EXPONENT:
         return format(shortest, "f")

@@ -1,7 +1,8 @@
 """Disables core dumps, which would write keys and secrets to disk."""
 
 import contextlib
-from pathlib import Path
+lazy import resource
+lazy from pathlib import Path
 
 
 def dump_no_core() -> None:
@@ -12,11 +13,9 @@ def dump_no_core() -> None:
     (Linux, fs/coredump.c).
     """
     try:
-        import resource  # noqa: PLC0415 - client commands start without it
-    except ModuleNotFoundError:  # Only Unix has such a limit.
-        return
-    try:
         resource.setrlimit(resource.RLIMIT_CORE, (1, 1))
+    except ModuleNotFoundError:  # Only Unix has `resource`, and such a limit.
+        return
     except ValueError:
         # After `ulimit -c 0` only root may raise the limit.  Exclude all memory from dumps instead.
         with contextlib.suppress(OSError):  # Only Linux has this file.

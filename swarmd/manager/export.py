@@ -6,17 +6,12 @@ the export replays the rest of the log on a copy of the store.  It then has the 
 recovery from this manager would have.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 import swarmd
 from swarmd.errors import NoLeaderError
 from swarmd.ports import Clock
 from swarmd.wire.backup_state import State
-
-if TYPE_CHECKING:
-    from swarmd.manager.manager import Manager
+lazy from swarmd.manager import _unapplied
+lazy from swarmd.manager.manager import Manager
 
 
 async def export(manager: Manager, clock: Clock) -> State:
@@ -24,8 +19,6 @@ async def export(manager: Manager, clock: Clock) -> State:
 
     Raises NoLeaderError if the manager has no state yet, and StateError if its state is unreadable.
     """
-    from swarmd.manager import _unapplied  # noqa: PLC0415 - a worker does not need it
-
     view = await _unapplied.read_latest(manager.store, manager.raft, clock)
     if view.cluster is None:
         raise NoLeaderError

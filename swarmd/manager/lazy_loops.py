@@ -1,5 +1,4 @@
 """The leader's loops whose code is imported only when the swarm first uses their feature."""
-# ruff: noqa: PLC0415
 
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 
@@ -13,6 +12,13 @@ from swarmd.store.store import Store
 from swarmd.store.view import Contact, View
 from swarmd.volumes.report import VolumeReports
 from swarmd.volumes.repository import location_of
+lazy from swarmd.manager import _handovers
+lazy from swarmd.manager.branch_following import follow_branches
+lazy from swarmd.manager.following.loop import ImageFollower
+lazy from swarmd.manager.following.pulls import Puller
+lazy from swarmd.manager.stack_expiry import ExpiryLoop
+lazy from swarmd.volumes.catalog import Catalog
+lazy from swarmd.volumes.repository_watch import RepositoryWatch
 
 _BRANCHES = "git branches"
 _IMAGES = "followed images"
@@ -43,36 +49,24 @@ def make_lazy_loops(
     """Return the loops of one leadership term, by name."""
 
     async def run_branches() -> None:
-        from swarmd.manager.branch_following import follow_branches
-
         await follow_branches(store, ports)
 
     async def run_images() -> None:
-        from swarmd.manager.following.loop import ImageFollower
-        from swarmd.manager.following.pulls import Puller
-
         puller = None
         if node and node.ensure_on:
             puller = Puller(store, ports.crypto, node.pull_on, node.ensure_on)
         await ImageFollower(store, ports, contact, puller).run()
 
     async def run_expiry() -> None:
-        from swarmd.manager.stack_expiry import ExpiryLoop
-        from swarmd.volumes.catalog import Catalog
-
         assert volumes is not None
         await ExpiryLoop(store, volumes, Catalog(ports)).run()
 
     async def run_handovers() -> None:
-        from swarmd.manager import _handovers
-
         assert node is not None
         assert node.handovers is not None
         await _handovers.run_handovers(store, ports, *node.handovers)
 
     async def run_repositories() -> None:
-        from swarmd.volumes.repository_watch import RepositoryWatch
-
         await RepositoryWatch(store, ports).run()
 
     runs = {

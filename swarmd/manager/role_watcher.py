@@ -5,14 +5,11 @@ promotion, the watcher creates Raft files, starts a `Manager`, and asks the lead
 (to *enlist* it).  After a demotion, it stops the manager and deletes those files (it *retires*).
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import logging
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
-from typing import TYPE_CHECKING
 
 import msgspec
 
@@ -32,10 +29,10 @@ from swarmd.raft.journalfile import NoSpaceError
 from swarmd.raft.seal import KeySealer
 from swarmd.store.entry import FEATURE_LEVEL
 from swarmd.wire.packed import pack
-
-if TYPE_CHECKING:
-    from swarmd.manager.autolock import Autolock
-    from swarmd.manager.manager import Manager
+lazy from swarmd.manager.autolock import Autolock
+lazy from swarmd.manager.manager import Manager
+lazy from swarmd.raft.recovery import go_alone
+lazy from swarmd.raft.storage import Storage
 
 log = logging.getLogger(__name__)
 
@@ -115,8 +112,6 @@ class RoleWatcher:
             await self._retire()  # remove what the attempt has left
 
     def _new_manager(self, identity: Identity) -> Manager:
-        from swarmd.manager.manager import Manager  # noqa: PLC0415 - manager code
-
         hooks = ManagerHooks(
             node=self._hooks,
             credentials=lambda: self._identity().credentials,
@@ -163,8 +158,6 @@ class RoleWatcher:
                 return
 
     def _new_autolock(self, manager: Manager) -> Autolock:
-        from swarmd.manager.autolock import Autolock  # noqa: PLC0415 - manager code
-
         return Autolock(
             manager, self._identity, self._save_identity, self._ports, self._hooks.renew_certificate
         )
@@ -277,9 +270,6 @@ async def go_on_alone(identity: Identity, ports: Ports, config: RaftConfig) -> N
 
     Raises StateError, OSError.
     """
-    from swarmd.raft.recovery import go_alone  # noqa: PLC0415 - manager code
-    from swarmd.raft.storage import Storage  # noqa: PLC0415 - manager code
-
     sealer = KeySealer(ports.crypto, identity.raft_key, identity.former_raft_key)
     storage = Storage(ports.disk, sealer, ports.random, config)
     try:

@@ -3,6 +3,7 @@
 import re
 from collections.abc import Iterable
 from typing import NamedTuple
+lazy import hashlib
 
 #: The label that names the stack of each object that `stack deploy` creates.
 NAMESPACE_LABEL = "com.docker.stack.namespace"
@@ -227,8 +228,6 @@ def _has_host(image: str) -> bool:
 
 def invented_name(seed: str, attempt: int) -> str:
     """Derive a name `adjective_surname` from the seed.  Each attempt gives another name."""
-    import hashlib  # noqa: PLC0415 - OpenSSL loads slowly, and commands generate no names
-
     digest = hashlib.sha256(f"name\0{seed}\0{attempt}".encode()).digest()
     first = int.from_bytes(digest[:8], "big")
     second = int.from_bytes(digest[8:16], "big")

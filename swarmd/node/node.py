@@ -11,7 +11,6 @@ import asyncio
 import logging
 from collections.abc import Iterator, Sequence
 from functools import partial
-from typing import TYPE_CHECKING
 
 import msgspec
 
@@ -80,9 +79,7 @@ from swarmd.volumes.report import VolumeReports
 from swarmd.volumes.runner import Runner
 from swarmd.volumes.take_over.calls import TakeOverCalls
 from swarmd.wire.packed import pack, unpack
-
-if TYPE_CHECKING:
-    from swarmd.manager.manager import Manager
+lazy from swarmd.manager.manager import Manager
 
 log = logging.getLogger(__name__)
 

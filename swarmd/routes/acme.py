@@ -128,7 +128,7 @@ async def _resolve_addresses(host: str) -> list[str]:
 
 async def _in_thread[T](call: Callable[[ModuleType], T]) -> T:
     def run() -> T:
-        from swarmd.routes import acme_calls  # noqa: PLC0415 - slow to import, and seldom used
+        from swarmd.routes import acme_calls  # noqa: PLC0415 - slow to import, so not on the loop
 
         return call(acme_calls)
 

@@ -76,7 +76,7 @@ class LexiconZones:
 
 async def _query[T](call: Callable[[ModuleType], T]) -> T:
     def run() -> T:
-        from swarmd.routes import dns_queries  # noqa: PLC0415 - slow to import, and seldom used
+        from swarmd.routes import dns_queries  # noqa: PLC0415 - slow to import, so not on the loop
 
         return call(dns_queries)
 

@@ -85,6 +85,7 @@ from swarmd.volumes.repository import (
 from swarmd.volumes.transfer import Ask, Transfers
 from swarmd.wire.backup_state import State
 from swarmd.wire.packed import unpack
+lazy from swarmd.store.apply import verify_snapshot
 
 #: If a copy takes longer than this, another one follows before the slot stops, up to `_MAX_COPIES`
 #: in all.
@@ -735,8 +736,6 @@ def _list_marks(order: Order) -> list[str]:
 
 async def _decode_state(data: bytes, snapshot_id: str) -> None:
     """Raise DamagedRepositoryError unless this version can decode the saved state."""
-    from swarmd.store.apply import verify_snapshot  # noqa: PLC0415 - a worker does without it
-
     try:
         for _ in verify_snapshot(unpack(data, State).slices):
             await asyncio.sleep(0)

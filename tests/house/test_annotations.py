@@ -1,4 +1,4 @@
-"""Annotations can be evaluated late, as Python does from 3.14 on, when a class has all its members."""
+"""Annotations can be evaluated late, when a class has all its members."""
 
 import inspect
 from collections.abc import Iterator

@@ -52,7 +52,7 @@ def test_no_module_is_dead() -> None:
 
 
 def test_imports_form_no_cycle() -> None:
-    """Imports inside functions and for type checking count too; a module's own packages do not."""
+    """Lazy imports and those inside functions count too; a module's own packages do not."""
     graph = {
         name_of(file): {
             name for name in imports(file) if not f"{name_of(file)}.".startswith(f"{name}.")

@@ -38,6 +38,7 @@ from swarmd.model.task import Task, task_name
 from swarmd.model.user import Caller
 from swarmd.ports import Crypto
 from swarmd.store.find import find_container
+lazy from swarmd.api.access.writes import check_exec
 
 #: The routes whose answers are passed on as they come.
 STREAMS = frozenset({"container_logs", "container_stats", "exec_start"})
@@ -217,8 +218,6 @@ class CallerContainers:
         return task is None
 
     def _check_exec(self, task: Task, caller: Caller) -> None:
-        from swarmd.api.access.writes import check_exec  # noqa: PLC0415 - manager code
-
         check_exec(self._records.view(), task, caller)
 
     async def _create_exec(

@@ -19,6 +19,7 @@ from swarmd.model.login import Login
 from swarmd.model.names import STACK_IMAGE_LABEL, familiar_image, registry_of
 from swarmd.model.user import Rights, UserRole
 from swarmd.store.view import View
+lazy from swarmd.dispatcher.control.logins import login_for
 
 _MAX_ADVISED_CALLERS = 12
 
@@ -58,8 +59,6 @@ def find_project_auth(view: View, rights: Rights, image: str) -> str:
 
     Only the projects that the caller may deploy are searched.
     """
-    from swarmd.dispatcher.control.logins import login_for  # noqa: PLC0415 - manager code
-
     for service in view.services().values():
         spec = view.spec(service)
         if (

@@ -10,6 +10,7 @@ from swarmd.ports import Crypto
 from swarmd.store.entry import Kind
 from swarmd.store.find import find_newest
 from swarmd.store.view import View
+lazy from swarmd.ca.api_certificates import own_certificate
 
 
 class Wanted(NamedTuple):
@@ -47,6 +48,4 @@ def wanted(view: View, cluster: Cluster) -> Wanted | None:
 
 def operators_certificate(crypto: Crypto, secret: Secret) -> tuple[str, str]:
     """Return the certificate chain and the key in the operator's secret.  Raises SwarmError."""
-    from swarmd.ca.api_certificates import own_certificate  # noqa: PLC0415 - manager code
-
     return own_certificate(unseal(crypto, secret), f"secret {secret.spec.name}")

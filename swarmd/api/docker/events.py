@@ -9,7 +9,7 @@ Source: moby daemon/events.go, daemon/events/events.go (the last 256 are remembe
 
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
 import msgspec
 
@@ -23,9 +23,7 @@ from swarmd.store.clock import FAR_OFF_NS
 from swarmd.store.entry import Kind
 from swarmd.store.view import View
 from swarmd.wire.events import Event
-
-if TYPE_CHECKING:
-    from swarmd.api.docker.task_events import TaskEvents
+lazy from swarmd.api.docker.task_events import TaskEvents
 
 #: How many past events are kept for clients that pass `since`.
 REMEMBERED = 256
@@ -120,8 +118,6 @@ class EventLog:
         if self._store is None or not self._task_listeners:
             self._task_events = None
         elif self._task_events is None:
-            from swarmd.api.docker.task_events import TaskEvents  # noqa: PLC0415 - seldom needed
-
             self._task_events = TaskEvents(self._store.glance())
 
     def _publish_tasks(self, events: Iterable[Event]) -> None:

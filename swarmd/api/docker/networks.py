@@ -23,6 +23,7 @@ from swarmd.errors import NotManagerError
 from swarmd.model.network import ENCRYPTED, IPAMConfig, Network, NetworkSpec
 from swarmd.model.networking.dataplane import PlaneNetwork
 from swarmd.wire.network import decode_create, encode, encode_predefined
+lazy from swarmd.api.writes import network as decide_network
 
 _STATUS_SINCE = (1, 52)
 
@@ -65,8 +66,6 @@ def _members(call: Call, network: Network) -> Mapping[str, Any]:
 
 async def create(call: Call) -> Response:
     """Create a network, and respond 201 with its id, which derives from the request id."""
-    from swarmd.api.writes import network as decide_network  # noqa: PLC0415 - manager code
-
     version = call.request.version
     spec = read_json(
         call.request, lambda body: decode_create(body, version), NetworkSpec(name="", labels={})
@@ -80,8 +79,6 @@ async def create(call: Call) -> Response:
 
 async def remove(call: Call) -> Response:
     """Remove a network (204), unless it is in use."""
-    from swarmd.api.writes import network as decide_network  # noqa: PLC0415 - manager code
-
     await call.write(decide_network.remove(call.request.params["id"]))
     return respond.empty(204)
 

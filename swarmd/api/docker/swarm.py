@@ -39,6 +39,7 @@ from swarmd.wire.swarm import (
     decode_init,
     update_after_recovery,
 )
+lazy from swarmd.api.writes.swarm import check_spec
 
 _NOT_IN_SWARM = "This node is not part of a swarm"
 _LOCKED = (
@@ -272,8 +273,6 @@ def _check_settings(spec: ClusterSpec) -> None:
             "the nodes must check a floating address, and a new swarm has none: run "
             "`swarmd swarm update --floating-address` afterwards"
         )
-    from swarmd.api.writes.swarm import check_spec  # noqa: PLC0415 - manager code
-
     try:
         check_spec(spec)
     except BadRequestError:

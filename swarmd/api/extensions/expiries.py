@@ -22,6 +22,7 @@ from swarmd.store.entry import Change, Delete, Kind
 from swarmd.store.sequencer import Write
 from swarmd.store.view import View
 from swarmd.wire.times import rfc3339
+lazy from swarmd.api.writes.ttl import list_data_nodes, set_ttl
 
 
 class _Body(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -40,8 +41,6 @@ class ExpiryHandlers:
 
     async def _update(self, call: Call) -> Response:
         """Set, renew or end a stack's TTL.  With `dry-run`, only check whether that is refused."""
-        from swarmd.api.writes.ttl import list_data_nodes, set_ttl  # noqa: PLC0415 - rarely needed
-
         ttl = read_json(call.request, msgspec.json.Decoder(_Body).decode, _Body()).ttl
         stack = call.request.params["id"]
         before = call.view

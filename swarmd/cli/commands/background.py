@@ -5,6 +5,12 @@ from pathlib import Path
 import click
 
 from swarmd.cli.command import Session, command
+lazy from swarmd.console import planner as planner_process
+lazy from swarmd.dataplane.dns import standby
+lazy from swarmd.deploy import follower as follower_process
+lazy from swarmd.health.notify import sender as sender_process
+lazy from swarmd.ingress.ipv6_relay import main as ipv6_relay
+lazy from swarmd.routes import dns_provider as dns_provider_process
 
 
 @command("relay")
@@ -14,12 +20,10 @@ from swarmd.cli.command import Session, command
 def relay(session: Session, args: list[str], *, end: bool) -> None:
     """Relay IPv6 clients to published ports, in the background."""
     del session, args
-    from swarmd.ingress.ipv6_relay import main as process  # noqa: PLC0415 - imports asyncio
-
     if end:
-        process.end()
+        ipv6_relay.end()
     else:
-        process.start()
+        ipv6_relay.start()
 
 
 @command("resolver", "FILE", count=(1, 1))
@@ -27,8 +31,6 @@ def relay(session: Session, args: list[str], *, end: bool) -> None:
 def resolver(session: Session, args: list[str], *, after_crash: bool = False) -> None:
     """Resolve the swarm's names in the background, until the daemon is back."""
     del session
-    from swarmd.dataplane.dns import standby  # noqa: PLC0415 - imports asyncio
-
     standby.start(Path(args[0]), is_after_crash=after_crash)
 
 
@@ -36,33 +38,25 @@ def resolver(session: Session, args: list[str], *, after_crash: bool = False) ->
 def planner(session: Session, args: list[str]) -> None:
     """Plan a file that was uploaded to the console."""
     del session, args
-    from swarmd.console import planner as process  # noqa: PLC0415 - imports yaml
-
-    process.main()
+    planner_process.main()
 
 
 @command("follower", "SOCKET", count=(1, 1))
 def follower(session: Session, args: list[str]) -> None:
     """Look up or deploy a commit of a git branch for the leader."""
     del session
-    from swarmd.deploy import follower as process  # noqa: PLC0415 - needs Linux
-
-    process.main(Path(args[0]))
+    follower_process.main(Path(args[0]))
 
 
 @command("dns-provider")
 def dns_provider(session: Session, args: list[str]) -> None:
     """Make one call to a DNS provider for the leader."""
     del session, args
-    from swarmd.routes import dns_provider as process  # noqa: PLC0415 - imports lexicon
-
-    process.main()
+    dns_provider_process.main()
 
 
 @command("sender")
 def sender(session: Session, args: list[str]) -> None:
     """Send one notification for the leader."""
     del session, args
-    from swarmd.health.notify import sender as process  # noqa: PLC0415 - imports Apprise
-
-    process.main()
+    sender_process.main()

@@ -9,7 +9,7 @@ import sys
 from collections.abc import Mapping
 from pathlib import Path
 from tempfile import NamedTemporaryFile
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
@@ -22,9 +22,11 @@ from swarmd.client.operations import pin_time
 from swarmd.errors import InvalidArgumentError, SwarmError, UnavailableError
 from swarmd.lib.advice import Advice
 from swarmd.model.node_steps import advise_promoting
-
-if TYPE_CHECKING:
-    from swarmd.wire.backup import State
+lazy from swarmd.cli.commands import rebuild
+lazy from swarmd.migrations.backup_passphrase import unseal_backup
+lazy from swarmd.wire.backup import SALT_BYTES, State, check, seal
+lazy from swarmd.wire.packed import unpack
+lazy from swarmd.wire.times import rfc3339
 
 _FILE_HELP = "Read the passphrase from the first line of this file"
 _ADDRESS_HELP = 'format: "<ip|interface>[:port]"'
@@ -51,9 +53,6 @@ def backup(session: Session, args: list[str], *, output: str, passphrase_file: s
             f"the backup would replace its passphrase in {output}: name another file with -o"
         )
     data = session.client.call("POST", "/swarmd/backup").read()
-
-    from swarmd.wire.backup import SALT_BYTES, State, seal  # noqa: PLC0415 - keeps `--help` fast
-    from swarmd.wire.packed import unpack  # noqa: PLC0415
 
     state = unpack(data, State)
     sealed = seal(data, passphrase, os.urandom(SALT_BYTES))
@@ -97,10 +96,6 @@ def restore(session: Session, args: list[str], /, **flags: Any) -> None:
     With --from and --nodes it also restores the data of each slot whose node does not return.
     Built images and the project's folders come from that repository when a task needs them.
     """
-    from swarmd.cli.commands import rebuild  # noqa: PLC0415 - keeps `--help` fast
-    from swarmd.wire.backup import State  # noqa: PLC0415 - keeps `--help` fast
-    from swarmd.wire.packed import unpack  # noqa: PLC0415
-
     session.pin_host()
     location = flags["from_"]
     at = flags["at"]
@@ -176,9 +171,6 @@ def _rotate_root(client: Client, restore_command: str) -> None:
 
 def read_backup(file: Path, passphrase_file: str) -> bytes:
     """Return the decrypted state in a backup file.  Raises InvalidArgumentError or OSError."""
-    from swarmd.migrations.backup_passphrase import unseal_backup  # noqa: PLC0415 - slow to import
-    from swarmd.wire.backup import check  # noqa: PLC0415 - keeps `--help` fast
-
     sealed = file.read_bytes()
     try:
         check(sealed)
@@ -188,8 +180,6 @@ def read_backup(file: Path, passphrase_file: str) -> bytes:
 
 
 def _format_backup_time(state: State) -> str:
-    from swarmd.wire.times import rfc3339  # noqa: PLC0415 - keeps `--help` fast
-
     return f"{rfc3339(state.as_of)[:19]}Z"
 
 

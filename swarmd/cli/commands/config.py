@@ -10,6 +10,8 @@ from swarmd.cli.commands import payloads
 from swarmd.cli.flags.parse import label as label_value
 from swarmd.cli.format.tables import Json
 from swarmd.errors import InvalidArgumentError
+lazy from swarmd.cli.format.template import parse
+lazy from swarmd.client.files import payload_data
 
 _COLUMNS = "{{.ID}}\t{{.Name}}\t{{.CreatedAt}}\t{{.UpdatedAt}}"
 _PRETTY = """\
@@ -34,8 +36,6 @@ def create(
     session: Session, args: list[str], *, label: Sequence[str], template_driver: str
 ) -> None:
     """Create a config from a file or STDIN."""
-    from swarmd.client.files import payload_data  # noqa: PLC0415 - keep `ls` lean
-
     name, file = args
     try:
         data = payload_data(file, "config")
@@ -46,8 +46,6 @@ def create(
 
 
 def _pretty(config: Json) -> str:
-    from swarmd.cli.format.template import parse  # noqa: PLC0415 - keep `ls` lean
-
     data = base64.b64decode(config["Spec"].get("Data") or "")
     view = {**payloads.pretty_view(config), "Data": data.decode(errors="replace")}
     return parse(_PRETTY).render(view)

@@ -7,6 +7,7 @@ import click
 from swarmd.cli.command import Parsed, Session, command, switch
 from swarmd.client.http import local_host
 from swarmd.errors import InvalidArgumentError, PreconditionError
+lazy from swarmd.cli.commands import console_run
 
 
 def _parse_address(text: str) -> tuple[str, int]:
@@ -58,8 +59,6 @@ def console(
     if not session.client.is_swarmd():
         raise PreconditionError(f"{session.host} is not swarmd's socket: name that with --host")
     session.client.check_version()
-    from swarmd.cli.commands import console_run  # noqa: PLC0415 - help and completion need no asyncio
-
     if tls_cert:
         console_run.for_users(local_host(session.host), listen, tls_cert, tls_key, catalogue)
     else:

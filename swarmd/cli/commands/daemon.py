@@ -9,6 +9,8 @@ from swarmd.cli.command import Parsed, Session, command, repeated, switch
 from swarmd.cli.flags import parse
 from swarmd.errors import InvalidArgumentError, PreconditionError
 from swarmd.model.containers.grants import parse_grant
+lazy from swarmd.config import DaemonConfig, KeptLogsConfig
+lazy from swarmd.daemon.launch import launch
 
 _LEVELS = ("debug", "info", "warning", "error")
 _FORMATS = ("text", "json")
@@ -102,10 +104,6 @@ def daemon(session: Session, args: list[str], *, host: tuple[str, ...], **flags:
         raise PreconditionError(
             "the daemon needs Linux: install it on a host with `swarmd node add USER@HOST`"
         )
-    # These imports take a second, and no other command needs them.
-    from swarmd.config import DaemonConfig, KeptLogsConfig  # noqa: PLC0415
-    from swarmd.daemon.launch import launch  # noqa: PLC0415
-
     # Flags that were not given are left out, so that the defaults of the config classes apply.
     log_flags = {"size_bytes": flags.pop("kept_logs_size"), "days": flags.pop("kept_logs_days")}
     log_settings = {name: value for name, value in log_flags.items() if value is not None}

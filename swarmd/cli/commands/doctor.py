@@ -4,6 +4,7 @@ import json
 import os
 import sys
 from typing import Any
+lazy import asyncio
 
 import click
 
@@ -14,6 +15,10 @@ from swarmd.client.http import ApiError, Client
 from swarmd.defaults import ENGINE_HOST
 from swarmd.errors import InvalidArgumentError, PreconditionError, SwarmError, UnavailableError
 from swarmd.lib.printable import one_line
+lazy from swarmd.api.extensions import doctor_report
+lazy from swarmd.cli.bundle.gather import write_bundle
+lazy from swarmd.config import DaemonConfig
+lazy from swarmd.health.doctor.checks import examine_this_host
 
 PROBLEM = "problem"
 _TIMEOUT_S = 5.0
@@ -72,8 +77,6 @@ def _examine(client: Client, flags: Json) -> Json:
 
 
 def _write_bundle(client: Client, flags: Json) -> int:
-    from swarmd.cli.bundle.gather import write_bundle  # noqa: PLC0415 - seldom wanted
-
     if flags["json"] or flags["local"]:
         raise InvalidArgumentError("--bundle writes all that it can get: omit --json and --local")
     missing = write_bundle(client, flags["bundle"], lambda: _examine(client, flags))
@@ -129,17 +132,11 @@ def _is_swarmd(engine: str) -> bool:
 
 def _examine_this_host(engine: str, reason: str) -> Json:
     """Run the daemon's checks of this host in this process, because no daemon answers."""
-    import asyncio  # noqa: PLC0415 - other commands are quicker without
-
-    from swarmd.api.extensions.doctor_report import report  # noqa: PLC0415
-    from swarmd.config import DaemonConfig  # noqa: PLC0415
-    from swarmd.health.doctor.checks import examine_this_host  # noqa: PLC0415
-
     path = engine.removeprefix("unix://")
     state_dir = DaemonConfig().state_dir
     examination = asyncio.run(examine_this_host(path, state_dir))
     # The round trip through JSON gives the report the types of an answer from the API.
-    host_report: Json = json.loads(json.dumps(report([examination])))
+    host_report: Json = json.loads(json.dumps(doctor_report.report([examination])))
     no_daemon = {"Node": "", "Severity": "warning", "Text": f"{reason.partition('. ')[0]}."}
     host_report["Findings"].append({**no_daemon, "Remedy": "systemctl enable --now swarmd"})
     return host_report

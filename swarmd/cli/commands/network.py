@@ -21,6 +21,9 @@ from swarmd.cli.format.tables import Json, go_time, json_text, natural_key, shor
 from swarmd.cli.remove import remove_each
 from swarmd.client.http import ApiError, filters, path
 from swarmd.lib.printable import one_line
+lazy from swarmd.cli.flags.ipam import pools
+lazy from swarmd.cli.format.go_types import network_value
+lazy from swarmd.cli.format.objects import inspect_all
 
 _COLUMNS = "{{.ID}}\t{{.Name}}\t{{.Driver}}\t{{.Scope}}"
 _HEADINGS = {
@@ -91,8 +94,6 @@ def create(session: Session, args: list[str], /, **flags: Any) -> None:
 
 def _build_create_request(name: str, flags: dict[str, Any]) -> Json:
     """Build the body of `POST /networks/create`."""
-    from swarmd.cli.flags.ipam import pools  # noqa: PLC0415 - keep `ls` lean
-
     # A config-only network belongs to one engine, like every local network.
     is_local = flags["config_only"] or flags["scope"] == "local"
     optional = {
@@ -173,9 +174,6 @@ def _row(network: Json, *, is_truncating: bool) -> Row:
 @switch("-v", "--verbose", text="Verbose output for diagnostics")
 def inspect(session: Session, args: list[str], *, format_: str, verbose: bool) -> None:
     """Display detailed information on one or more networks."""
-    from swarmd.cli.format.go_types import network_value  # noqa: PLC0415 - keep `ls` lean
-    from swarmd.cli.format.objects import inspect_all  # noqa: PLC0415
-
     query = {"verbose": "true"} if verbose else None
     inspect_all(
         args,

@@ -30,6 +30,10 @@ from swarmd.errors import InvalidArgumentError, PreconditionError, SwarmError
 from swarmd.lib.printable import one_line
 from swarmd.model.settings import STANDBY, wanted_managers
 from swarmd.model.storage.data_labels import OLD_COPY
+lazy from swarmd.cli.commands.volume import drain
+lazy from swarmd.cli.format.go_types import node_value
+lazy from swarmd.cli.format.pretty import pretty_node
+lazy from swarmd.daemon import systemd
 
 #: If one call of `vacate` takes longer than this, the daemon is considered hung.
 _VACATE_CALL_TIMEOUT_S = 60
@@ -169,9 +173,6 @@ def ps(session: Session, args: list[str], *, filter_: Sequence[str], **shape: bo
 @switch("--pretty", text="Print the information in a human friendly format")
 def inspect(session: Session, args: list[str], *, format_: str, pretty: bool) -> None:
     """Display detailed information on one or more nodes."""
-    from swarmd.cli.format.go_types import node_value  # noqa: PLC0415 - long tables, seldom wanted
-    from swarmd.cli.format.pretty import pretty_node  # noqa: PLC0415
-
     inspect_all(
         args,
         lambda reference: _resolve_node(session, reference),
@@ -230,8 +231,6 @@ def _report_on_data(session: Session, node_id: str, name: str) -> None:
     homes = (session.client.find(OPERATIONS) or {}).get("Homes", ())
     if not any(home["NodeID"] == node_id for home in homes):
         return
-    from swarmd.cli.commands.volume import drain  # noqa: PLC0415 - slow to import
-
     moves, staying = drain.forecast_drain(session.client, node_id)
     if moves:
         note = f"The data of {', '.join(moves)} is moving off {name}: see `swarmd volume ps`."
@@ -296,8 +295,6 @@ def vacate(session: Session, args: list[str], *, engine: bool) -> None:
 
     Before a host stops, its mirrored slots move to their mirrors.
     """
-    from swarmd.daemon import systemd  # noqa: PLC0415 - asyncio is slow to import
-
     del args
     session.pin_host()
     query = {"engine": "1"} if engine else {}

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from datetime import UTC, datetime
 
 import click
+lazy import msgspec
 
 from swarmd.cli.command import Session, command, switch
 from swarmd.cli.flags import parse
@@ -20,6 +21,8 @@ from swarmd.errors import (
     UnavailableError,
 )
 from swarmd.lib.printable import one_line
+lazy from swarmd.config import DaemonConfig
+lazy from swarmd.health.doctor import log_files
 
 SELF = "self"
 _POLL_INTERVAL_S = 1.0
@@ -92,11 +95,6 @@ def is_away(client: Client, error: SwarmError) -> bool:
 
 def _read_from_files(query: Mapping[str, str]) -> Json | None:
     """Read the log from the default state directory, or return None if that has none."""
-    import msgspec  # noqa: PLC0415 - other commands are quicker without
-
-    from swarmd.config import DaemonConfig  # noqa: PLC0415
-    from swarmd.health.doctor import log_files  # noqa: PLC0415
-
     state_dir = DaemonConfig().state_dir
     try:
         if not log_files.read(state_dir, tail=1):

@@ -18,6 +18,10 @@ from swarmd.client.http import ApiError, Client, filters, path
 from swarmd.client.payload_refs import name_of
 from swarmd.errors import PreconditionError
 from swarmd.lib.printable import in_values
+lazy from swarmd.cli.format import go_types
+lazy from swarmd.cli.format.objects import inspect_all
+lazy from swarmd.client.files import payload_data
+lazy from swarmd.wire.templates import check_payload
 
 _HEADINGS = {
     "ID": "ID",
@@ -59,9 +63,6 @@ def inspect_command(kind: str, pretty_text: Callable[[Json], str]) -> Command:
     @click.option("-f", "--format", "format_", default="", help=FORMAT_HELP)
     @switch("--pretty", text="Print the information in a human friendly format")
     def inspect(session: Session, args: list[str], *, format_: str, pretty: bool) -> None:
-        from swarmd.cli.format import go_types  # noqa: PLC0415 - keep `ls` lean
-        from swarmd.cli.format.objects import inspect_all  # noqa: PLC0415
-
         inspect_all(
             args,
             lambda reference: session.client.get(path(f"{kind}s", reference)),
@@ -86,8 +87,6 @@ def update_command(kind: str) -> Command:
         ),
     )
     def update(session: Session, args: list[str]) -> None:
-        from swarmd.client.files import payload_data  # noqa: PLC0415 - keep `ls` lean
-
         reference, file = args
         _replace_data(session.client, kind, reference, payload_data(file, kind))
 
@@ -152,8 +151,6 @@ def _replace_data(client: Client, kind: str, reference: str, data: bytes) -> Non
 def _check_template(kind: str, spec: Json, data: bytes) -> None:
     """Raise InvalidArgumentError if the data is an invalid template."""
     if spec.get("Templating"):
-        from swarmd.wire.templates import check_payload  # noqa: PLC0415 - keep `ls` lean
-
         check_payload(data, is_secret=kind == "secret")
 
 

@@ -67,6 +67,10 @@ from swarmd.lib.golang import nanoseconds
 from swarmd.lib.printable import in_lines, one_line
 from swarmd.model.deployment.project import Source
 from swarmd.model.deployment.rollout import PullPolicy
+lazy from swarmd.cli.commands.stack.follow import stop_following
+lazy from swarmd.cli.commands.stack.manage import remove_stacks
+lazy from swarmd.cli.plan.run import CHANGES, show
+lazy from swarmd.deploy.take_over.hand_back import hand_back
 
 
 def _find_project(flags: Mapping[str, Any], *, needs_files: bool = True) -> Project:
@@ -359,8 +363,6 @@ def _print_addresses(client: Client, stack: str) -> None:
 
 
 def _show_preview(plan: ProjectPlan, outcome: Json, *, changes_ttl: bool = False) -> int:
-    from swarmd.cli.plan.run import CHANGES, show  # noqa: PLC0415 - slow to import
-
     has_other_changes = changes_ttl or plan.tasks.starts_services
     if has_other_changes and not any(difference["Action"] for difference in outcome["Differences"]):
         click.echo("Nothing else would change.")
@@ -425,8 +427,6 @@ def down(session: Session, _args: list[str], /, **flags: Any) -> None:
     Its data and generated secrets stay, and `swarmd up` finds them again.  What the files call
     external stays, and so do data directories and volumes that they do not name, even with --volumes.
     """
-    from swarmd.cli.commands.stack.follow import stop_following  # noqa: PLC0415 - keep `up` lean
-
     if flags["hand_back"] and flags["volumes"]:
         raise InvalidArgumentError("--hand-back gives the data to Compose: leave out --volumes")
     project, client = _open_project(session, flags, needs_files=False)
@@ -471,9 +471,6 @@ def down(session: Session, _args: list[str], /, **flags: Any) -> None:
 def _remove_services(
     session: Session, scope: Scope, messages: Messages, kept_secrets: Sequence[str] = ()
 ) -> None:
-    from swarmd.cli.commands.stack.follow import stop_following  # noqa: PLC0415 - keep `up` lean
-    from swarmd.cli.commands.stack.manage import remove_stacks  # noqa: PLC0415 - keep `up` lean
-
     if scope.is_untouched:
         return
     kept_objects = scope.list_kept_objects(session.client) | {
@@ -547,8 +544,6 @@ def _remove_with_volumes(
 def _hand_back(
     client: Client, stack: str, external: set[tuple[str, str]], *, is_accepted: bool
 ) -> None:
-    from swarmd.deploy.take_over.hand_back import hand_back  # noqa: PLC0415 - keep `up` lean
-
     def ask(risks: Sequence[str], alternative: str) -> None:
         for risk in risks:
             _warn(one_line(risk))

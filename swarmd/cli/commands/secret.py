@@ -11,6 +11,8 @@ from swarmd.cli.format.tables import Json
 from swarmd.cli.remove import remove_each
 from swarmd.client.http import path
 from swarmd.errors import InvalidArgumentError
+lazy from swarmd.cli.format.template import parse
+lazy from swarmd.client.files import payload_data
 
 _COLUMNS = "{{.ID}}\t{{.Name}}\t{{.Driver}}\t{{.CreatedAt}}\t{{.UpdatedAt}}"
 _PRETTY = """\
@@ -44,8 +46,6 @@ def create(
     generate: str = "",
 ) -> None:
     """Create a secret from a file or STDIN as content."""
-    from swarmd.client.files import payload_data  # noqa: PLC0415 - keep `ls` lean
-
     name, *files = args
     if driver and files:
         raise InvalidArgumentError("When using secret driver secret data must be empty")
@@ -80,8 +80,6 @@ def rm(session: Session, args: list[str], *, force: bool) -> None:
 
 
 def _pretty(secret: Json) -> str:
-    from swarmd.cli.format.template import parse  # noqa: PLC0415 - keep `ls` lean
-
     view = {
         **payloads.pretty_view(secret),
         "Driver": payloads.driver_name(secret["Spec"]),

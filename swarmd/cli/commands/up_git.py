@@ -12,6 +12,7 @@ from swarmd.cli.command import Parsed, Session, given_names, repeated
 from swarmd.cli.flags.parse import positive_duration
 from swarmd.errors import InvalidArgumentError
 from swarmd.lib.large_files import choose_large_temp_dir
+lazy from swarmd.cli.commands.stack import from_git
 
 _OPTIONS = (
     click.option("--git", metavar="URL[#REF]", help="Deploy the project of a git repository"),
@@ -44,8 +45,6 @@ def git_flags(up: Callable[..., int]) -> Callable[..., int]:
         given_flags = {*given_names(click.get_current_context()), *session.project_flags}
         if flags["git"] is None and not given_flags & _FOLLOW_FLAGS:
             return up(session, names, **flags)
-        from swarmd.cli.commands.stack import from_git  # noqa: PLC0415 - slow to import
-
         if flags["git"] is not None and flags["follow_branch"] is not None:
             allowed_flags = _FOLLOW_FLAGS | _PROJECT_FLAGS | _COMMAND_FLAGS
             _refuse(given_flags - allowed_flags, "with --follow-branch")

@@ -14,6 +14,8 @@ from swarmd.cli.format.tables import Json
 from swarmd.client.planned import PlannedClient
 from swarmd.errors import InvalidArgumentError
 from swarmd.lib.printable import one_line
+lazy from swarmd.cli.commands.stack.deploy import deploy_files
+lazy from swarmd.cli.plan.backup_client import BackupClient
 
 #: If a service runs on more nodes than this, only the nodes whose task count changes are listed.
 _MAX_NODES = 12
@@ -46,8 +48,6 @@ def whatif(session: Session, args: list[str], /, **flags: Any) -> None:
         )
     client = _make_client(session, flags)
     for stack, files in stacks.items():
-        from swarmd.cli.commands.stack.deploy import deploy_files  # noqa: PLC0415 - slow to import
-
         # Without a daemon no registry can be asked, so unchanged images keep their digests.
         with contextlib.redirect_stdout(io.StringIO()):
             deploy_files(client, stack, files, "changed" if flags["backup"] else "always")
@@ -84,8 +84,6 @@ def _fetch_failures(client: PlannedClient, change_query: Mapping[str, str]) -> J
 
 def _make_client(session: Session, flags: Mapping[str, Any]) -> PlannedClient:
     if flags["backup"]:
-        from swarmd.cli.plan.backup_client import BackupClient  # noqa: PLC0415 - slow to import
-
         return BackupClient(flags["backup"], flags["passphrase_file"])
     if flags["passphrase_file"]:
         raise InvalidArgumentError("--passphrase-file requires --backup")

@@ -6,6 +6,7 @@ from typing import Any
 import click
 
 from swarmd.cli.command import UsageError
+lazy from swarmd.cli.commands.daily.config import print_project
 
 _VERBS = (
     "up",
@@ -62,8 +63,6 @@ def add_config_verb(group: click.Group) -> None:
 @click.pass_context
 def _start_config(ctx: click.Context, /, *, quiet: bool, services: bool) -> None:
     if ctx.invoked_subcommand is None:
-        from swarmd.cli.commands.daily.config import print_project  # noqa: PLC0415 - it is slow
-
         print_project(ctx, is_quiet=quiet, lists_services=services)
     elif quiet or services or ctx.obj.project_flags:
         raise UsageError(f"leave out the project's flags before {ctx.invoked_subcommand}", 125)

@@ -10,6 +10,7 @@ from swarmd.cli.format.cells import LabelsCell as LabelsCell  # noqa: PLC0414  r
 from swarmd.cli.format.cells import Row as Row  # noqa: PLC0414  re-exported
 from swarmd.cli.format.tables import json_text
 from swarmd.errors import InvalidArgumentError
+lazy from swarmd.cli.format.rows import rendered
 
 _ESCAPES = {r"\t": "\t", r"\n": "\n"}
 
@@ -44,9 +45,6 @@ def listed(
     source = format_.removeprefix("table").strip(" ")
     for escape, char in _ESCAPES.items():
         source = source.replace(escape, char)
-    # This is imported late, so that commands that print no list start faster.
-    from swarmd.cli.format.rows import rendered  # noqa: PLC0415
-
     return rendered(rows, headings, source, is_table=format_.startswith("table"))
 
 

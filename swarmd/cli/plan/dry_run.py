@@ -7,6 +7,7 @@ import click
 
 from swarmd.cli.command import Command, Session, switch
 from swarmd.errors import InvalidArgumentError
+lazy from swarmd.cli.plan.run import plan
 
 _VALUES_HELP = "Show the values of variables, commands, labels and options, which may be passwords"
 show_values_flag = switch("--show-values", text=_VALUES_HELP)
@@ -32,8 +33,6 @@ def plannable(command: Command) -> Command:
             if is_json:
                 raise InvalidArgumentError("--json requires --dry-run")
             return run(session, args, **flags)
-        from swarmd.cli.plan.run import plan  # noqa: PLC0415 - only a dry run needs it
-
         if "detach" in flags:
             flags["detach"] = True  # there is nothing to wait for
         return plan(

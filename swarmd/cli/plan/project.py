@@ -5,7 +5,6 @@ By default the output is brief, and uses the names from the Compose file, such a
 """
 
 from collections.abc import Iterable
-from typing import TYPE_CHECKING
 
 import click
 
@@ -14,9 +13,7 @@ from swarmd.client.http import Json
 from swarmd.deploy.messages import Messages
 from swarmd.deploy.wording import FileNames, abridge, word_differences, word_plan
 from swarmd.lib.printable import in_lines, one_line
-
-if TYPE_CHECKING:
-    from swarmd.deploy.planner.plan import Plan
+lazy from swarmd.deploy.planner.plan import Plan
 
 verbose_flag = switch(
     "--verbose", text="Also show general remarks, and the swarm's own names and labels"

@@ -5,11 +5,8 @@ election round.  Meanwhile writes fail with "no leader", and the forwarding mana
 (`api.leader`).
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
-from typing import TYPE_CHECKING
 
 from swarmd.daemon.node_runner import NodeRunner
 from swarmd.errors import (
@@ -24,9 +21,7 @@ from swarmd.model.ids import NodeID
 from swarmd.ports import Seconds
 from swarmd.raft.interface import NotLeaderError, RaftID
 from swarmd.store.find import managers_of
-
-if TYPE_CHECKING:
-    from swarmd.manager.manager import Manager
+lazy from swarmd.manager.manager import Manager
 
 log = logging.getLogger(__name__)
 

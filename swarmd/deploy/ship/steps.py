@@ -33,6 +33,7 @@ from swarmd.errors import PreconditionError, SwarmError
 from swarmd.lib.large_files import choose_large_temp_dir
 from swarmd.lib.printable import one_line
 from swarmd.model.names import BUILT, built_name, is_image, is_mutable
+lazy from swarmd.deploy.ship.push import fetch_layers
 
 #: Gets one message, without a final line break.
 Say = Callable[[str], None]
@@ -254,8 +255,6 @@ class _Shipper:
         # If all layers are needed, a push has no advantage over `docker save`, and compresses too.
         reason = "this stack has shipped none of its layers"
         if known_count:
-            from swarmd.deploy.ship.push import fetch_layers  # noqa: PLC0415 - slow to import
-
             try:
                 if not self.docker.is_save_faster(image, len(layers) - known_count):
                     files = fetch_layers(

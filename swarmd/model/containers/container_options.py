@@ -13,15 +13,13 @@ import shlex
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from swarmd.defaults import STOP_GRACE
 from swarmd.errors import InvalidArgumentError
 from swarmd.lib.golang import nanoseconds, split_command
 from swarmd.model.containers.container_settings import NAME_PATTERN, SETTINGS, require_match
-
-if TYPE_CHECKING:  # the CLI imports this module, and specs are slow to import
-    from swarmd.model.spec import ServiceSpec
+lazy from swarmd.model.spec import ServiceSpec
 
 PRIVILEGED = "swarmd.privileged"
 DEVICES = "swarmd.devices"

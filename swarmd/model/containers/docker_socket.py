@@ -6,12 +6,10 @@ drop the decision or forge it.
 """
 
 import posixpath
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from swarmd.model.containers.container_options import DOCKER_SOCKET
-
-if TYPE_CHECKING:  # the command line imports this module, and specs are slow to import
-    from swarmd.model.spec import Mount, ServiceSpec
+lazy from swarmd.model.spec import Mount, ServiceSpec
 
 #: The container label by which a user chooses between the two sockets.
 LABEL = DOCKER_SOCKET

@@ -8,15 +8,12 @@ to a deployed project without a restart.
 import re
 from collections.abc import Mapping
 from enum import StrEnum
-from typing import TYPE_CHECKING
 
 from swarmd.errors import InvalidArgumentError
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.setting_types import DURATION, YES_NO, Setting, ValueType
-
-if TYPE_CHECKING:  # the CLI imports this module, and specs are slow to import
-    from swarmd.model.spec import ServiceSpec
-    from swarmd.model.task import Task
+lazy from swarmd.model.spec import ServiceSpec
+lazy from swarmd.model.task import Task
 
 COMPOSE = "swarmd.compose"
 START_DEADLINE = "swarmd.start-deadline"

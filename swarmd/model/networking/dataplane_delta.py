@@ -20,6 +20,7 @@ from hashlib import blake2b
 from typing import assert_never
 
 import msgspec
+lazy from msgspec import inspect
 
 from swarmd.defaults import VXLAN_PORT
 from swarmd.model.base import Record
@@ -165,8 +166,6 @@ def digest_of(part: Part | msgspec.Raw) -> int:
 @cache
 def form() -> int:
     """Return a hash of the parts' schema, which differs between versions with other fields."""
-    from msgspec import inspect  # noqa: PLC0415 - only needed to compare planes
-
     # Leave out the modules of the classes, because classes may move.
     fields = re.sub(r"swarmd[.\w]*\.", "", repr(inspect.type_info(Part))).encode()
     return int.from_bytes(blake2b(fields, digest_size=4).digest(), "big")

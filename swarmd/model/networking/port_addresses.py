@@ -11,15 +11,13 @@ import ipaddress
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import lru_cache
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 
 from swarmd.errors import InvalidArgumentError
 from swarmd.lib.memo import Memo
 from swarmd.model.settings import PUBLISH_ON
-
-if TYPE_CHECKING:  # the CLI imports this module, and specs are slow to import
-    from swarmd.model.spec import PortConfig, ServiceSpec
-    from swarmd.model.task import HostPort
+lazy from swarmd.model.spec import PortConfig, ServiceSpec
+lazy from swarmd.model.task import HostPort
 
 #: Addresses and prefixes in normal form.  An empty tuple stands for all addresses.
 type Addresses = tuple[str, ...]

@@ -7,8 +7,10 @@ import contextlib
 import ipaddress
 import re
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 from urllib.parse import urlsplit
+
+lazy from msgspec.structs import replace
 
 from swarmd.defaults import MAX_HEADER_BYTES
 from swarmd.errors import InvalidArgumentError
@@ -25,10 +27,8 @@ from swarmd.model.setting_types import (
     one_of,
 )
 from swarmd.model.traefik.routers import leading_routers, traefik_labels
-
-if TYPE_CHECKING:
-    from swarmd.model.cluster import Cluster
-    from swarmd.model.spec import ServiceSpec
+lazy from swarmd.model.cluster import Cluster
+lazy from swarmd.model.spec import ServiceSpec
 
 HTTP_PORT = 80
 HTTPS_PORT = 443
@@ -437,8 +437,6 @@ def with_traefik(spec: ServiceSpec, cluster: Cluster | None) -> ServiceSpec:
     should_read = reads_traefik(cluster) and has_traefik_routers(spec)
     if spec.reads_traefik == should_read:
         return spec
-    from msgspec.structs import replace  # noqa: PLC0415 - clients load this and must start fast
-
     return replace(spec, reads_traefik=should_read)
 
 

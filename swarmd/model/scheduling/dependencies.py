@@ -3,14 +3,11 @@
 import re
 from collections.abc import Mapping
 from enum import StrEnum
-from typing import TYPE_CHECKING
 
 from swarmd.errors import InvalidArgumentError
 from swarmd.model.containers.container_options import options_of
 from swarmd.model.settings import DEPENDS_ON, DEPENDS_ON_OPTIONAL
-
-if TYPE_CHECKING:  # the CLI imports this module, and specs are slow to import
-    from swarmd.model.spec import ServiceSpec
+lazy from swarmd.model.spec import ServiceSpec
 
 
 class Condition(StrEnum):

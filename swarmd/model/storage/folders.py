@@ -8,13 +8,10 @@ it mounts the store (`make_store_target`), so a rollback of the spec brings the 
 
 import posixpath
 from collections.abc import Collection
-from typing import TYPE_CHECKING
 
 from swarmd.errors import InvalidArgumentError
 from swarmd.lib.releases import is_older
-
-if TYPE_CHECKING:  # `stack deploy` imports this module, and starts faster without msgspec
-    from swarmd.model.spec import Mount
+lazy from swarmd.model.spec import Mount
 
 #: The prefix of a data directory's volume, after the stack's name.
 DATA_DIRECTORY = "dir."

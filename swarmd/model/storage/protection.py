@@ -10,7 +10,6 @@ mention it.
 """
 
 from collections.abc import Collection, Mapping, Sequence
-from typing import TYPE_CHECKING
 
 import msgspec
 from msgspec.structs import replace
@@ -25,9 +24,7 @@ from swarmd.model.storage.volumes import (
     Spec,
     volumes,
 )
-
-if TYPE_CHECKING:  # `swarmd up` starts sooner without it
-    from swarmd.model.spec import ServiceSpec
+lazy from swarmd.model.spec import ServiceSpec
 
 type _Labels = Mapping[str, str]
 #: The labels of a protected stack's services, by their names.  Empty for any other stack.

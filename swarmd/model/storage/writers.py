@@ -4,20 +4,16 @@ A *source* is the name of a volume, or an absolute path on the node.  The comman
 module.
 """
 
-from __future__ import annotations
-
 import posixpath
 import shlex
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from swarmd.lib.advice import Advice, NextStep, chain_steps, join_commands
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.settings import is_sticky
-
-if TYPE_CHECKING:
-    from swarmd.model.spec import ServiceSpec
-    from swarmd.ports.engine import Writer
+lazy from swarmd.model.spec import ServiceSpec
+lazy from swarmd.ports.engine import Writer
 
 #: With the value `yes`, a container outside the swarm may write to the data of tasks.
 SIDECAR_LABEL = "swarmd.sidecar"

@@ -6,13 +6,11 @@ support becomes the router's `problem`.  Keys and names ignore case, as keys do 
 
 import re
 from collections.abc import Iterator, Mapping
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from swarmd.lib.memo import Memo
 from swarmd.model.traefik.rules import MOST_TARGETS, Target, targets_of
-
-if TYPE_CHECKING:
-    from swarmd.model.spec import ServiceSpec
+lazy from swarmd.model.spec import ServiceSpec
 
 #: Name → option → value.
 Section = Mapping[str, Mapping[str, str]]

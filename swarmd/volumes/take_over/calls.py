@@ -15,7 +15,6 @@ work goes on in the background, so the sender repeats its call until the work is
 """
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING
 
 from swarmd.errors import PreconditionError, SwarmError
 from swarmd.model.ids import NodeID
@@ -33,9 +32,8 @@ from swarmd.volumes.take_over.copies import RemoveVolume
 from swarmd.volumes.take_over.runner import TakeOvers
 from swarmd.volumes.transfer import Transfers
 from swarmd.wire.packed import pack, unpack
-
-if TYPE_CHECKING:
-    from swarmd.volumes.take_over._hand_back import HandBack
+lazy from swarmd.volumes.take_over._hand_back import HandBack
+lazy from swarmd.volumes.take_over._site import LocalSite
 
 _CALL_TIMEOUT_S: Seconds = 20.0
 #: This is well below the time that a request to the leader may take.
@@ -78,8 +76,6 @@ class TakeOverCalls:
         return pack(await self.own.follow(*unpack(payload, tuple[str, Order])))
 
     async def _handle_site(self, _peer: Peer, payload: bytes) -> bytes:
-        from swarmd.volumes.take_over._site import LocalSite  # noqa: PLC0415 - seldom used
-
         project = unpack(payload, str)
         try:
             return pack(
@@ -95,8 +91,6 @@ class TakeOverCalls:
         the stage.  Any other node is called only because it has some of those volumes now.  It allows
         Compose's node to fetch them, and has no progress to report.
         """
-        from swarmd.volumes.take_over._hand_back import HandBack  # noqa: PLC0415 - seldom used
-
         record, addresses = unpack(payload, tuple[Handover, dict[str, str]])
         node_id = self._identity().node_id
         if record.node_id != node_id:

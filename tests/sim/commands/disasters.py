@@ -23,6 +23,7 @@ from swarmd.sim.world import Machine
 from tests.forecasts import parse_failover_delay, parse_loss
 from tests.sim.commands.judge import DATA
 from tests.sim.commands.reader import Reader
+lazy from swarmd.sim.fakes.pool import write_data
 
 #: Whatever ends a promise is known after this time.
 _NOTICE_S = 60
@@ -113,8 +114,6 @@ class WarnedUser(Reader):
 
     def do_grow_data(self) -> None:
         """The database gets more than the first pool of `protect` holds."""
-        from swarmd.sim.fakes.pool import write_data  # noqa: PLC0415 - the release has no sizes
-
         for _ in range(_GROWTH_STEPS):
             self._has_grown += 1
             for host, _ in self.judge.list_writers(DATA):

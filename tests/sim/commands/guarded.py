@@ -11,6 +11,7 @@ from swarmd.sim.workloads.client import Client
 from swarmd.sim.workloads.data import set_up_backups
 from tests.sim.commands import docker
 from tests.sim.commands.user import UP, InterruptibleTerminal
+lazy from tests.sim.commands import ways
 
 _ALLOW = "swarmd.route-allow"
 _OFFICE = "192.0.2.0/24"
@@ -106,8 +107,6 @@ class GuardedUser:
         elif client == "stack":
             code = self._type("stack deploy -d --prune --resolve-image never -c compose.yaml blog")
         else:
-            from tests.sim.commands import ways  # noqa: PLC0415 - the release has no such ways
-
             self._terminal.turn_to(self._manager)
             ran = docker.deploy("blog") if client == "docker" else ways.upload("blog")
             print(ran.err)  # noqa: T201

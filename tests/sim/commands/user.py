@@ -15,6 +15,7 @@ from swarmd.sim.world import Machine
 from tests.advice import Terminal, find_commands
 from tests.sim.commands import compose, docker
 from tests.sim.commands.judge import DATA, DATABASE, FILES, Judge
+lazy from tests.sim.commands import arrival, ways
 
 #: This module also runs with the code of 0.4.0, which has no name for it.
 _PROTECTED_LABEL = "io.swarmd.protected"
@@ -71,8 +72,6 @@ class User:
 
     def arrive(self) -> None:
         """Begin with a stack of Docker's swarm.  Only the take-over has given its data homes."""
-        from tests.sim.commands import arrival  # noqa: PLC0415 - the release has no take-over
-
         self._way = "docker"
         self._write_project()
         for host in self._world.machines:
@@ -226,8 +225,6 @@ class User:
         if self._way in ("", "up"):
             self.type(self._up)
             return
-        from tests.sim.commands import ways  # noqa: PLC0415 - the release has no such ways
-
         if self._way == "app":
             ways.install("blog", self.type, "-d --pull never --timeout 20s")
             return

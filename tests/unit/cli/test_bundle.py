@@ -219,7 +219,9 @@ def test_on_a_worker_it_has_that_node(cli: Cli, tmp_path: Path) -> None:
 def test_if_swarmd_cannot_start_it_has_the_hosts_check_and_log(
     cli: Cli, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("swarmd.config.DaemonConfig", lambda: DaemonConfig(state_dir=str(tmp_path)))
+    monkeypatch.setattr(
+        "swarmd.cli.commands.node_logs.DaemonConfig", lambda: DaemonConfig(state_dir=str(tmp_path))
+    )
     monkeypatch.setattr("swarmd.cli.commands.doctor._examine_this_host", lambda *_: QUIET)
     monkeypatch.setattr("swarmd.cli.commands.doctor._is_swarmd", lambda _: False)
     monkeypatch.setattr("os.geteuid", lambda: 0)

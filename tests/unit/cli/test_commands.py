@@ -9,6 +9,7 @@ import pytest
 from tests.unit.cli.canned import Answer
 from tests.unit.cli.conftest import Cli
 from tests.unit.cli.objects import node
+lazy from swarmd.cli.main import run
 
 INFO = {"Swarm": {"NodeID": node()["ID"], "ControlAvailable": True}}
 
@@ -118,8 +119,6 @@ def test_a_daemon_that_is_not_there_is_named(cli: Cli) -> None:
 def test_the_daemons_address_comes_from_the_environment_too(
     cli: Cli, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    from swarmd.cli.main import run  # noqa: PLC0415 - only here without -H
-
     cli.answers({"GET /services": []})
     monkeypatch.setenv("SWARMD_HOST", cli.canned.host)
     assert run(["service", "ls", "-q"]) == 0

@@ -6,6 +6,8 @@ import signal
 import sys
 import threading
 from collections.abc import Iterator
+lazy import termios
+lazy import tty
 
 from swarmd.cli.commands.service.logs import frames
 from swarmd.client.duplex import CHUNK_BYTES, Duplex
@@ -51,9 +53,6 @@ def lend_terminal(client: Client, resize_path: str, *, has_input: bool) -> Itera
     """Within this context, pass all keys to the remote terminal and keep its size in step."""
     with contextlib.ExitStack() as stack:
         if sys.platform != "win32":
-            import termios  # noqa: PLC0415 - Windows has neither
-            import tty  # noqa: PLC0415
-
             previous_handler = signal.signal(
                 signal.SIGWINCH, lambda *_: resize(client, resize_path)
             )

@@ -24,6 +24,8 @@ from swarmd.client.services import is_scheduled
 from swarmd.errors import InvalidArgumentError
 from swarmd.model.names import BUILT, NAMESPACE_LABEL
 from swarmd.model.settings import FOLLOW_IMAGE, updates_image
+lazy from swarmd.cli.commands.stack.history import check_built
+lazy from swarmd.compose.networks import creation_of
 
 
 @plannable
@@ -138,8 +140,6 @@ def _roll_back(client: Client, service: Json) -> Json:
     restored: Json = service.get("PreviousSpec") or {}
     image = restored.get("TaskTemplate", {}).get("ContainerSpec", {}).get("Image", "")
     if image.startswith(BUILT) and (stack := restored.get("Labels", {}).get(NAMESPACE_LABEL)):
-        from swarmd.cli.commands.stack.history import check_built  # noqa: PLC0415 - slow to import
-
         check_built(client, stack, image)
     show_warnings(post_update(client, service, service["Spec"], query), "")
     return restored
@@ -178,8 +178,6 @@ def _fetch_network_id(client: Client, name: str) -> str:
 
 
 def _missing_network(client: Client, name: str, error: ApiError) -> InvalidArgumentError:
-    from swarmd.compose.networks import creation_of  # noqa: PLC0415 - for this error alone
-
     advice = "Create it first"
     if client.find(path("networks", name)):
         advice = (

@@ -11,6 +11,7 @@ import sys
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any
+lazy from urllib.parse import unquote_plus
 
 import click
 
@@ -381,8 +382,6 @@ def shown(line: bytes, style: Style, origins: _Origins) -> tuple[bytes, bytes]:
 
 def parsed_details(text: str) -> dict[str, str]:
     """Parse `a=b,c=d`, where keys and values are query-escaped."""
-    from urllib.parse import unquote_plus  # noqa: PLC0415 - only logs need it
-
     pairs = (part.partition("=") for part in text.split(",") if part)
     return {unquote_plus(key): unquote_plus(value) for key, _, value in pairs}
 

@@ -26,6 +26,13 @@ from swarmd.errors import InvalidArgumentError, SwarmError
 from swarmd.lib.printable import one_line
 from swarmd.model.networking.port_addresses import bracketed
 from swarmd.model.settings import MAX, MIN, autoscaled_hint, is_autoscaled
+lazy from swarmd.cli.flags.parse import unsigned
+lazy from swarmd.cli.format.go_types import service_value
+lazy from swarmd.cli.format.objects import inspect_all
+lazy from swarmd.cli.format.pretty import pretty_service
+lazy from swarmd.cli.format.tables import utc_now
+lazy from swarmd.cli.format.tasks import Names, print_tasks
+lazy from swarmd.cli.wait import wait_on_service
 
 _COLUMNS = "{{.ID}}\t{{.Name}}\t{{.Mode}}\t{{.Replicas}}\t{{.Image}}\t{{.Ports}}"
 _HEADINGS = {
@@ -194,9 +201,6 @@ def _range_text(group: Sequence[tuple[int, int, str]]) -> str:
 @click.option("--format", "format_", default="", help="Pretty-print tasks using a Go template")
 def ps(session: Session, args: list[str], *, filter_: Sequence[str], **shape: bool | str) -> None:
     """List the tasks of one or more services."""
-    from swarmd.cli.format.tables import utc_now  # noqa: PLC0415 - keep `ls` lean
-    from swarmd.cli.format.tasks import Names, print_tasks  # noqa: PLC0415
-
     services, errors = _find_services(session.client, args)
     if not services:
         raise SeveralError(errors)
@@ -252,11 +256,6 @@ def _find_services(client: Client, references: Sequence[str]) -> tuple[list[Json
 @switch("--pretty", text="Print the information in a human friendly format")
 def inspect(session: Session, args: list[str], *, format_: str, pretty: bool) -> None:
     """Display detailed information on one or more services."""
-    from swarmd.cli.format.go_types import service_value  # noqa: PLC0415 - keep `ls` lean
-    from swarmd.cli.format.objects import inspect_all  # noqa: PLC0415
-    from swarmd.cli.format.pretty import pretty_service  # noqa: PLC0415
-    from swarmd.cli.format.tasks import Names  # noqa: PLC0415
-
     client = session.client
     names = Names(client)
 
@@ -286,9 +285,6 @@ def rm(session: Session, args: list[str]) -> None:
 @switch("-d", "--detach", text="Exit immediately instead of waiting for the service to converge")
 def scale(session: Session, args: list[str], *, detach: bool) -> None:
     """Scale one or multiple replicated services."""
-    from swarmd.cli.flags.parse import unsigned  # noqa: PLC0415 - keep `ls` lean
-    from swarmd.cli.wait import wait_on_service  # noqa: PLC0415
-
     for arg in args:
         _check_scale(arg)
     problems: list[str] = []

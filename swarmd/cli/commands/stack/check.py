@@ -13,6 +13,7 @@ from swarmd.compose.check import checked
 from swarmd.compose.data_notes import placement_notes, writer_notes
 from swarmd.compose.unstartable import check_startable
 from swarmd.lib.printable import in_lines
+lazy from swarmd.api.writes.rehearsal import rehearse
 
 #: The stack's name during a check.  Any name will do, because nothing is deployed.
 _STACK = "stack"
@@ -25,8 +26,6 @@ def check(
     session: Session, args: list[str], *, compose_file: Sequence[str], profile: Sequence[str]
 ) -> None:
     """Say of each key whether it is taken, moved or left out, and why."""
-    from swarmd.api.writes.rehearsal import rehearse  # noqa: PLC0415 - slow to import
-
     del session
     loaded = load([*compose_file, *args], profile)
     specs = compose.specs(loaded, _STACK, read_data=payload_data)  # refuses what `deploy` would

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
@@ -30,9 +30,9 @@ from swarmd.deploy.messages import Messages, record_warnings
 from swarmd.deploy.revision import DeploymentClient, apply_plan, has_progress, terms_of
 from swarmd.deploy.steps import Options, deploy_stack, prepare, rehearse, send
 from swarmd.errors import InvalidArgumentError, PreconditionError
-
-if TYPE_CHECKING:
-    from swarmd.deploy.ship.copies import PendingCopies
+lazy from swarmd.cli.plan.run import record, show
+lazy from swarmd.deploy.ship import build_and_ship
+lazy from swarmd.deploy.ship.copies import PendingCopies
 
 #: The only flags that may be given together with `--plan`.
 _WITH_A_PLAN = {"plan", "detach", "quiet", "atomic", "timeout", "message"}
@@ -94,8 +94,6 @@ def deploy(ctx: click.Context, session: Session, args: list[str], /, **flags: An
     copies = None
     if loaded is not None:
         if flags["build"]:
-            from swarmd.deploy.ship.copies import PendingCopies  # noqa: PLC0415 - slow to import
-
             copies = PendingCopies(client, stack)
         loaded = _build(client, stack, loaded, flags, PRINTED, copies=copies)
         messages = record_warnings(PRINTED, warnings.append)
@@ -128,8 +126,6 @@ def plan(session: Session, args: list[str], **flags: Any) -> int:
     The cluster keeps the plan for an hour, for `stack deploy --plan`.
     The exit status is 0 if nothing would change, 2 if something would, 1 for an error.
     """
-    from swarmd.cli.plan.run import record, show  # noqa: PLC0415 - deploying needs none of it
-
     stack = valid_name(args[0])
     detached_flags = {**flags, "detach": True}
     loaded, files = _load(session, flags)
@@ -167,8 +163,6 @@ def _build(
 ) -> compose.Loaded:
     """With --build, build and ship the images, and return the stack that uses them."""
     if flags["build"]:
-        from swarmd.deploy.ship import build_and_ship  # noqa: PLC0415 - slow to import
-
         folder = folder_of(flags["compose_file"])
         is_quiet = flags.get("quiet", False)
         loaded = build_and_ship(

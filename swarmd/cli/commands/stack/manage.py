@@ -1,7 +1,6 @@
 """`swarmd stack`: lists and removes stacks."""
 
 from collections.abc import Container, Sequence
-from typing import TYPE_CHECKING
 
 import click
 
@@ -24,9 +23,12 @@ from swarmd.client.polling import poll, retry
 from swarmd.errors import InvalidArgumentError, PreconditionError
 from swarmd.lib.printable import one_line
 from swarmd.model.names import NAMESPACE_LABEL
-
-if TYPE_CHECKING:
-    from swarmd.deploy.messages import Messages
+lazy from swarmd.cli.commands.service.manage import listed_services, service_list
+lazy from swarmd.cli.commands.stack.messages import PRINTED
+lazy from swarmd.cli.format.tasks import Names, print_tasks
+lazy from swarmd.deploy.messages import Messages
+lazy from swarmd.deploy.remove import name_of, remove_all
+lazy from swarmd.deploy.revision import DeploymentClient
 
 _POLL_INTERVAL_S = 0.2
 _HEADINGS = {"Name": "NAME", "Services": "SERVICES", "Expires": "EXPIRES"}
@@ -62,8 +64,6 @@ def services(
     session: Session, args: list[str], *, quiet: bool, filter_: Sequence[str], format_: str
 ) -> None:
     """List the services in the stack."""
-    from swarmd.cli.commands.service.manage import listed_services, service_list  # noqa: PLC0415 - keep `ls` lean
-
     stack = valid_name(args[0])
     stack_services = listed_services(
         session.client, _build_stack_filters(stack, filter_), is_quiet=quiet
@@ -82,8 +82,6 @@ def services(
 @click.option("--format", "format_", default="", help=FORMAT_HELP)
 def ps(session: Session, args: list[str], *, filter_: Sequence[str], **shape: bool | str) -> None:
     """List the tasks in the stack."""
-    from swarmd.cli.format.tasks import Names, print_tasks  # noqa: PLC0415 - keep `ls` lean
-
     stack = valid_name(args[0])
     tasks = session.client.list("/tasks", filters(_build_stack_filters(stack, filter_)))
     if not tasks:
@@ -116,10 +114,6 @@ def remove_stacks(
     messages: Messages | None = None,
 ) -> None:
     """Do what `stack rm` does.  The objects in `kept`, each a kind and a name, stay."""
-    from swarmd.cli.commands.stack.messages import PRINTED  # noqa: PLC0415 - keep `ls` lean
-    from swarmd.deploy.remove import name_of, remove_all  # noqa: PLC0415 - keep `ls` lean
-    from swarmd.deploy.revision import DeploymentClient  # noqa: PLC0415 - keep `ls` lean
-
     client = DeploymentClient(session.client.host)
     problems: list[str] = []
     for stack in map(valid_name, args):

@@ -29,6 +29,8 @@ from swarmd.lib.advice import NextStep
 from swarmd.lib.golang import duration_text
 from swarmd.lib.printable import one_line
 from swarmd.model.deployment.rollout import PREPARING
+lazy from swarmd.cli.commands.service.logs import frames
+lazy from swarmd.cli.wait import wait_on_service
 
 _LOG_LINES = 10
 _LOG_CHARS = 300
@@ -96,8 +98,6 @@ def _describe_continuation(stack: str, *, is_watched: bool = False) -> str:
 
 def _wait_for_each(client: Client, service_ids: Sequence[str], *, is_quiet: bool) -> None:
     """Wait as the docker CLI does, for one service after the other."""
-    from swarmd.cli.wait import wait_on_service  # noqa: PLC0415 - slow to import
-
     problems: list[str] = []
     for service_id in service_ids:
         try:
@@ -515,8 +515,6 @@ def _echo_error(lines: Collection[str]) -> None:
 
 def _fetch_log_tail(client: Client, task_id: str) -> list[str]:
     """Return the last lines of a task's log, or a line that says why it cannot be read."""
-    from swarmd.cli.commands.service.logs import frames  # noqa: PLC0415 - slow to import
-
     if not task_id:
         return []
     log_client = Client(client.host, patience_s=_LOG_TIMEOUT_S)

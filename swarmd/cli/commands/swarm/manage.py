@@ -21,6 +21,7 @@ from swarmd.lib.printable import one_line
 from swarmd.model.node_steps import advise_readdressing
 from swarmd.model.routing.routes import TRUSTED_PROXIES, networks
 from swarmd.model.settings import BACKUP_SECRET, BACKUP_TO, ENCRYPT_DATA
+lazy from swarmd.cli.commands.swarm.leave_plan import advise_manager, check_leave, plan_leave
 
 #: How long to wait until the API listens.  A manager checks those settings once a second.
 _API_BIND_WAIT_S = 1.3
@@ -178,8 +179,6 @@ def leave(session: Session, args: list[str], *, force: bool, dry_run: bool, json
     """
     del args
     session.pin_host()
-    from swarmd.cli.commands.swarm.leave_plan import advise_manager, check_leave, plan_leave  # noqa: PLC0415 - seldom used
-
     if dry_run:
         return plan_leave(session.client, force=force, is_json=json)
     if json:

@@ -53,7 +53,9 @@ def test_a_bad_count_gets_the_next_step(cli: Cli) -> None:
 def test_without_a_daemon_the_files_of_this_host_are_read(
     cli: Cli, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("swarmd.config.DaemonConfig", lambda: DaemonConfig(state_dir=str(tmp_path)))
+    monkeypatch.setattr(
+        "swarmd.cli.commands.node_logs.DaemonConfig", lambda: DaemonConfig(state_dir=str(tmp_path))
+    )
     none = ("-H", f"unix://{tmp_path}/none", "node", "logs")
     assert "Cannot connect" in cli(*none).err
     write(tmp_path, "first", "last")
