@@ -13,10 +13,9 @@ import asyncio
 import contextlib
 import logging
 import socket
-import sys
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
 from http import HTTPStatus
-from typing import Any, NamedTuple, Self
+from typing import NamedTuple, Self
 
 from aiohttp import HttpVersion11, web
 from msgspec.structs import asdict, replace
@@ -63,9 +62,6 @@ _BODY_IDLE_TIMEOUT_S = 30.0
 #: How long swarmd's own handlers may go on after the daemon is told to stop.
 _GRACE_S = 2.0
 _CREDENTIAL_HEADERS = ("authorization", AS_HEADER)
-#: The event loop must not remove the file of a unix socket: `listen.release` does, or systemd keeps
-#: it.
-_KEEP_FILE: Mapping[str, Any] = {"cleanup_socket": False} if sys.version_info >= (3, 13) else {}
 
 
 class Guards(NamedTuple):
@@ -425,8 +421,9 @@ class Server:
 async def _start_serving(bound: socket.socket, protocols: web.Server) -> asyncio.Server:
     loop = asyncio.get_running_loop()
     if bound.family == socket.AF_UNIX:
+        # The socket's file stays: `listen.release` removes it, or systemd keeps it.
         return await loop.create_unix_server(
-            protocols, sock=bound, backlog=listen.BACKLOG, **_KEEP_FILE
+            protocols, sock=bound, backlog=listen.BACKLOG, cleanup_socket=False
         )
     return await loop.create_server(protocols, sock=bound, backlog=listen.BACKLOG)
 

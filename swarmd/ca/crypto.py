@@ -1,6 +1,6 @@
 """Implements the interface `Crypto`: ECDSA P-256 certificates and AES-256-GCM encryption.
 
-Every certificate carries what Python 3.13's VERIFY_X509_STRICT asks for: critical basicConstraints
+Every certificate carries what Python's VERIFY_X509_STRICT asks for: critical basicConstraints
 and keyUsage, subject and authority key identifiers.  The facts are written where Docker's nodes
 have them: CN = node id, OU = role, O = cluster id (swarmkit ca/certificates.go).
 """

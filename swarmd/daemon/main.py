@@ -12,7 +12,6 @@ import os
 import platform
 import resource
 import signal
-import sys
 from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
@@ -380,8 +379,6 @@ async def _serve(
                 )
             )
             calm_collector()
-            # On a disk that is almost full, Python 3.11 leaves truncated bytecode behind.
-            sys.dont_write_bytecode = True
             systemd.tell("READY=1")  # A unit with `Type=notify` waits for this.
             log.info("serving", extra={"hosts": ",".join(config.hosts), "engine": config.engine})
             await stop.wait()

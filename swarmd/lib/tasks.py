@@ -1,14 +1,7 @@
 """Supervision: the one place where a loop that failed is started again.
 
 Everything concurrent in swarmd belongs to a TaskGroup or to `supervise`; nothing is started and
-forgotten.  Before Python 3.13, TaskGroup has two faults (python/cpython#116720):
-
-- A failure in the same step as a cancellation from outside swallows the cancellation.
-- If a child fails after the group's body has ended, the parent's `cancelling()` stays raised.  On
-  3.11.2, every later `asyncio.timeout` in that task then raises CancelledError.
-
-So a task that catches a group's failure must not go on for long, and `supervise` gives each attempt
-its own task.  Never re-raise in `except*`: it wraps a CancelledError in a group, and the task then
+forgotten.  Never re-raise in `except*`: it wraps a CancelledError in a group, and the task then
 counts as failed.
 """
 
@@ -73,7 +66,7 @@ async def supervise(
     while True:
         started_at = asyncio.get_running_loop().time()
         try:
-            await asyncio.ensure_future(run())  # noqa: TID251 - awaiting it passes cancellation on
+            await run()
         except (Exception, BaseExceptionGroup) as error:
             _check_cancelled()
             for leaf in leaves(error):
@@ -97,7 +90,7 @@ async def convert_bugs[T](
     operations along, and begin the same work again without end.
     """
     try:
-        return await asyncio.ensure_future(work)  # noqa: TID251 - as in `supervise`
+        return await work
     except expected:
         raise
     except Exception as error:
@@ -117,7 +110,7 @@ def log_bug(error: Exception) -> str:
 
 
 def _check_cancelled() -> None:
-    """Raise the cancellation that a failure of the same step has hidden."""
+    """Raise the cancellation that a failure during the clean-up has hidden."""
     task = asyncio.current_task()
     if task is not None and task.cancelling():
         raise asyncio.CancelledError

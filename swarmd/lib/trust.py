@@ -1,6 +1,6 @@
 """Decides which certificates a TLS client accepts: those that the host's other programs accept.
 
-From 3.13 on, Python verifies strictly, and so refuses a root that was made by a plain
+By default Python verifies strictly, and so refuses a root that was made by a plain
 `openssl req -x509`, which lacks the key usage extension.
 """
 

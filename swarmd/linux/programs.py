@@ -3,7 +3,6 @@
 import asyncio
 import contextlib
 import ctypes
-import math
 import os
 import re
 import shutil
@@ -251,12 +250,10 @@ async def _read_chunks(descriptor: int) -> AsyncIterator[bytes]:
             yield data
 
 
-async def _wait_for_exit(process: subprocess.Popen[bytes], within_s: float = math.inf) -> None:
+async def _wait_for_exit(process: subprocess.Popen[bytes]) -> None:
     """Wait for the exit of a process that has closed its output or was signalled."""
-    now = asyncio.get_running_loop().time
-    deadline = now() + within_s
     # Nothing announces the exit, so it is polled.
-    while process.poll() is None and now() < deadline:  # noqa: ASYNC110
+    while process.poll() is None:  # noqa: ASYNC110
         await asyncio.sleep(_POLL_INTERVAL_S)
 
 
@@ -266,8 +263,9 @@ async def _end(process: subprocess.Popen[bytes]) -> None:
         for signal_number in (signal.SIGINT, signal.SIGKILL):
             if process.poll() is None:
                 os.killpg(process.pid, signal_number)
-                # `asyncio.timeout` would raise CancelledError in a cancelled task of Python 3.11.2.
-                await _wait_for_exit(process, _SIGNAL_GRACE_S)
+                with contextlib.suppress(TimeoutError):
+                    async with asyncio.timeout(_SIGNAL_GRACE_S):
+                        await _wait_for_exit(process)
     finally:
         with contextlib.suppress(ProcessLookupError):
             os.killpg(process.pid, signal.SIGKILL)

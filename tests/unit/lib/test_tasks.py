@@ -65,7 +65,7 @@ async def test_a_cancelled_loop_ends_as_cancelled_and_not_as_failed() -> None:
 
 
 async def test_a_failure_in_the_step_of_the_cancellation_does_not_hide_it() -> None:
-    """python/cpython#116720: the inner group's failure would swallow the outer cancellation."""
+    """The inner group raises its failure, and not the outer cancellation."""
 
     async def run() -> None:
         async with asyncio.TaskGroup() as group:

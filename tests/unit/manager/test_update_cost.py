@@ -60,11 +60,11 @@ async def update(daemon, number):
 
 
 def count_own_calls(profile):
-    """Calls by code object.  Comprehensions do not count, because Python 3.12 inlines them."""
+    """Calls by code object."""
     calls = Counter()
     for entry in profile.getstats():
         code = entry.code
-        if not isinstance(code, str) and not code.co_name.endswith("comp>"):
+        if not isinstance(code, str):
             file = Path(code.co_filename)
             if file.is_relative_to(SOURCE) and not file.is_relative_to(SOURCE / "sim"):
                 calls[code] += entry.callcount

@@ -38,7 +38,7 @@ def calls(nodes: int, event: Callable[[Cluster], object]) -> int:
     with cProfile.Profile(builtins=False) as profile:
         event(cluster)
         cluster.think()
-    # Python 3.15 lists methods in C despite `builtins=False`, with a text for their code.
+    # The profile lists methods in C despite `builtins=False`, with a text for their code.
     return sum(entry.callcount for entry in profile.getstats() if not isinstance(entry.code, str))
 
 
