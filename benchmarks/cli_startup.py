@@ -1,10 +1,11 @@
 """What a command costs before it has done anything: CPU of a whole process, start to end.
 
-    python -m benchmarks.cli_startup [--program /usr/bin/swarmd] [--rounds 15]
+    python -m benchmarks.cli_startup [--program /usr/bin/swarmd] [--rounds 15] [--help-rounds 5]
 
 The daemon is a canned server in this process, so only the command is measured.  Bytecode is
-compiled first, as an installation does.  The limit is 150 ms for each.  On a machine that others
-use too, the least of the runs is what the command costs, and the median what it cost today.
+compiled first, as an installation does.  The limits are 60 ms for `--help`, and 100 for
+`service ls`.  On a machine that others use too, the least of the runs is what the command costs,
+and the median what it cost today.  The second table has every command's `--help`, the slowest first.
 """
 
 import argparse
@@ -20,7 +21,9 @@ import click
 import yaml
 
 import swarmd
-from tests.unit.cli.canned import Answer, Canned, serving
+from swarmd.cli.main import root
+from tests.unit.cli.canned import Answer, serving
+from tests.unit.cli.helpers.help import walk
 from tests.unit.cli.objects import node, service, task
 
 COMPOSE_FILE = """\
@@ -71,10 +74,10 @@ def answers() -> dict[str, Answer]:
     }
 
 
-def report(canned: Canned, compose_file: Path, program: list[str], rounds: int) -> None:
-    """Measure and print a row for each command of `program`."""
-    environment = {**os.environ, "SWARMD_HOST": canned.host}
-    environment.pop("PYTHONDONTWRITEBYTECODE", None)
+def report(
+    environment: dict[str, str], compose_file: Path, program: list[str], rounds: int
+) -> None:
+    """Measure and print a row for each of the usual commands of `program`."""
     deploy = ["stack", "deploy", "-d", "-c", str(compose_file), "--resolve-image", "never", "shop"]
     line = "swarmd service rm web"
     tab_key = ["_SWARMD_COMPLETE=bash_complete", f"COMP_WORDS={line}", "COMP_CWORD=3"]
@@ -85,15 +88,27 @@ def report(canned: Canned, compose_file: Path, program: list[str], rounds: int) 
         ("node ls", [*program, "node", "ls"]),
         ("service ls", [*program, "service", "ls"]),
         ("service ps", [*program, "service", "ps", "web1"]),
-        ("service create --help", [*program, "service", "create", "--help"]),
         ("the tab key", ["env", *tab_key, *program]),
         ("service create", [*program, "service", "create", "-d", "--no-resolve-image", "nginx"]),
         ("stack deploy", [*program, *deploy]),
     ]
-    print(f"{'CPU ms':24} {'least':>8} {'median':>8}")
-    for name, command in rows:
-        least, median = milliseconds(command, environment, rounds)
-        print(f"{name:24} {least:8.0f} {median:8.0f}")
+    _print_table({name: milliseconds(command, environment, rounds) for name, command in rows})
+
+
+def report_help(environment: dict[str, str], program: list[str], rounds: int) -> None:
+    """Measure and print a row for the help of every command and group."""
+    names = [name for name, _ in walk(click.Context(root, info_name="swarmd")) if name]
+    times = {
+        f"{name} --help": milliseconds([*program, *name.split(), "--help"], environment, rounds)
+        for name in names
+    }
+    _print_table(dict(sorted(times.items(), key=lambda row: row[1], reverse=True)))
+
+
+def _print_table(times: dict[str, tuple[float, float]]) -> None:
+    print(f"{'CPU ms':36} {'least':>8} {'median':>8}")
+    for name, (least, median) in times.items():
+        print(f"{name:36} {least:8.0f} {median:8.0f}")
 
 
 def main() -> None:
@@ -101,6 +116,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description="CPU of a whole command")
     parser.add_argument("--program", help="an installed swarmd instead of this checkout")
     parser.add_argument("--rounds", type=int, default=15)
+    parser.add_argument("--help-rounds", type=int, default=5)
     options = parser.parse_args()
     program = [options.program] if options.program else [sys.executable, "-m", "swarmd"]
     for package in (swarmd, click, yaml):
@@ -110,7 +126,10 @@ def main() -> None:
         compose_file = Path(folder) / "compose.yml"
         compose_file.write_text(COMPOSE_FILE)
         with serving(Path(folder), answers()) as canned:
-            report(canned, compose_file, program, options.rounds)
+            environment = {**os.environ, "SWARMD_HOST": canned.host}
+            environment.pop("PYTHONDONTWRITEBYTECODE", None)
+            report(environment, compose_file, program, options.rounds)
+            report_help(environment, program, options.help_rounds)
 
 
 if __name__ == "__main__":

@@ -11,7 +11,7 @@ from tests.unit.dispatcher.cluster import Cluster
 
 RUNS = {
     "app_search": ("--templates=3 --rounds=1", "cached # #"),
-    "cli_startup": ("--rounds=1", "stack deploy # #"),
+    "cli_startup": ("--rounds=1 --help-rounds=1", "stack deploy # #"),
     "control_speed": ("--nodes=5 --services=3 --tasks=4", "a node dies with its tasks # # # #"),
     "largest": ("--nodes=10 --services=2 --tasks=5", "ten tasks were replaced # # #"),
     "largest_swarm": (
