@@ -9,11 +9,11 @@ from collections.abc import Sequence
 import click
 
 from swarmd.cli.command import switch
-from swarmd.deploy.sources import DeployedProject
 from swarmd.errors import PreconditionError
 from swarmd.lib.advice import NextStep
 from swarmd.lib.printable import one_line
 from swarmd.model.deployment.project import Source
+lazy from swarmd.deploy.sources import DeployedProject
 
 replace_flag = switch(
     "--replace",

@@ -12,14 +12,9 @@ from typing import Any
 
 import click
 
-from swarmd.apps import install as apps
-from swarmd.apps.catalogue import confirm_source
-from swarmd.apps.export import export_for_swarm, export_plain
-from swarmd.apps.record import Record, fetch_record
 from swarmd.cli.command import Parsed, Session, command, repeated, switch
 from swarmd.cli.commands.app_catalogue import catalogue_flags, find_entry
 from swarmd.cli.commands.stack.messages import PRINTED
-from swarmd.cli.commands.stack.wait import wait_for
 from swarmd.cli.commands.status import describe_missing_backups
 from swarmd.cli.flags.parse import positive_duration
 from swarmd.cli.plan.differences import objects
@@ -28,15 +23,20 @@ from swarmd.cli.plan.run import CHANGES, print_lines, show
 from swarmd.client.files import yaml_text
 from swarmd.client.http import Client
 from swarmd.client.polling import retry
-from swarmd.deploy.commit import repeat_while_outdated
-from swarmd.deploy.facts import look_at
 from swarmd.deploy.messages import SILENT, Messages
-from swarmd.deploy.request import Request
-from swarmd.deploy.revision import Deployment
-from swarmd.deploy.up import addresses
 from swarmd.errors import InvalidArgumentError
 from swarmd.lib.printable import in_lines, one_line
 from swarmd.model.deployment.rollout import PullPolicy
+lazy from swarmd.apps import install as apps
+lazy from swarmd.apps.catalogue import confirm_source
+lazy from swarmd.apps.export import export_for_swarm, export_plain
+lazy from swarmd.apps.record import Record, fetch_record
+lazy from swarmd.cli.commands.stack.wait import wait_for
+lazy from swarmd.deploy.commit import repeat_while_outdated
+lazy from swarmd.deploy.facts import look_at
+lazy from swarmd.deploy.request import Request
+lazy from swarmd.deploy.revision import Deployment
+lazy from swarmd.deploy.up import addresses
 
 _ESCAPED_MESSAGES = Messages(
     progress=lambda line: PRINTED.progress(in_lines(line)),

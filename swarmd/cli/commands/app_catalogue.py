@@ -11,14 +11,14 @@ from typing import Any
 
 import click
 
-from swarmd.apps import catalogue
-from swarmd.apps.record import Record, describe_damage, fetch_records
-from swarmd.apps.template import parse
 from swarmd.cli.command import LazyGroup, Session, command, switch
 from swarmd.cli.format.tables import ellipsis, table
 from swarmd.errors import InvalidArgumentError
 from swarmd.lib.printable import one_line
 from swarmd.model.names import NAMESPACE_LABEL
+lazy from swarmd.apps import catalogue
+lazy from swarmd.apps.record import Record, describe_damage, fetch_records
+lazy from swarmd.apps.template import parse
 
 _CELL_WIDTH = 80
 

@@ -8,8 +8,8 @@ import os
 import sys
 from collections.abc import Mapping
 from pathlib import Path
-from tempfile import NamedTemporaryFile
 from typing import Any
+lazy from tempfile import NamedTemporaryFile
 
 import click
 

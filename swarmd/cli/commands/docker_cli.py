@@ -7,21 +7,21 @@ import json
 import os
 import shutil
 import signal
-import subprocess
-import tempfile
 from pathlib import Path
 from typing import Any
+lazy import subprocess
+lazy import tempfile
 
 import click
 
 from swarmd.cli.command import Session
 from swarmd.cli.commands._old_api import API_VARIABLE, fetch_old_version
-from swarmd.cli.commands.daily.target import fetch_container_name, find_task
 from swarmd.cli.commands.stats import is_available, show
-from swarmd.client import https
 from swarmd.client.http import local_host
 from swarmd.errors import InvalidArgumentError, PreconditionError
-from swarmd.linux.ca_roots import read_roots
+lazy from swarmd.cli.commands.daily.target import fetch_container_name, find_task
+lazy from swarmd.client import https
+lazy from swarmd.linux.ca_roots import read_roots
 
 _SHELLS = ("sh", "ash", "bash", "dash", "zsh")
 

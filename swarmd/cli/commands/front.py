@@ -11,19 +11,27 @@ import pwd
 import re
 import shutil
 import signal
-import subprocess
 from collections.abc import Iterable, Mapping
 from pathlib import Path
+lazy import subprocess
 
 import click
 
 from swarmd.cli.command import Session, SeveralError, command
 from swarmd.cli.commands._old_api import describe_old_version, fetch_old_version
-from swarmd.cli.commands.front_units import DOCKER, DROP_INS, FALLBACK, NAMES, SCRIPT, SOCKET, units
 from swarmd.cli.format.tables import Json
 from swarmd.client.http import Client, resolve_host
 from swarmd.defaults import API_HOST
 from swarmd.errors import NotPermittedError, PreconditionError, SwarmError, UnavailableError
+lazy from swarmd.cli.commands.front_units import (
+    DOCKER,
+    DROP_INS,
+    FALLBACK,
+    NAMES,
+    SCRIPT,
+    SOCKET,
+    units,
+)
 
 _UNITS = Path("/etc/systemd/system")
 _PROXIES = ("/usr/lib/systemd/systemd-socket-proxyd", "/lib/systemd/systemd-socket-proxyd")

@@ -9,17 +9,17 @@ from pathlib import Path
 import click
 
 from swarmd.cli.command import Session, command, switch
-from swarmd.client.docker_swarm import read_objects
 from swarmd.client.files import STDIN, yaml_text
 from swarmd.client.http import ApiError, Client, Json, filters
 from swarmd.defaults import API_HOST, ENGINE_HOST
 from swarmd.errors import InvalidArgumentError, PreconditionError, UnavailableError
-from swarmd.importing.output import stack_file, summary
-from swarmd.importing.sources import import_files
-from swarmd.importing.stack import Stack
-from swarmd.importing.swarm import Lists, import_swarm
 from swarmd.lib.printable import one_line
 from swarmd.model.labels import TASK_ID_LABEL
+lazy from swarmd.client.docker_swarm import read_objects
+lazy from swarmd.importing.output import stack_file, summary
+lazy from swarmd.importing.sources import import_files
+lazy from swarmd.importing.stack import Stack
+lazy from swarmd.importing.swarm import Lists, import_swarm
 
 _TIMEOUT_S = 60.0
 _SUFFIXES = (".yml", ".yaml", ".json")

@@ -17,7 +17,6 @@ from swarmd.cli.command import (
 )
 from swarmd.cli.flags.parse import key_values
 from swarmd.cli.format.listing import Row, filter_value, listed, parsed_filters
-from swarmd.cli.format.objects import inspect_all
 from swarmd.cli.format.tables import Json, capitalized, natural_key, utc_now
 from swarmd.cli.format.tasks import Names, print_tasks
 from swarmd.cli.plan.dry_run import plannable
@@ -32,6 +31,7 @@ from swarmd.model.settings import STANDBY, wanted_managers
 from swarmd.model.storage.data_labels import OLD_COPY
 lazy from swarmd.cli.commands.volume import drain
 lazy from swarmd.cli.format.go_types import node_value
+lazy from swarmd.cli.format.objects import inspect_all
 lazy from swarmd.cli.format.pretty import pretty_node
 lazy from swarmd.daemon import systemd
 

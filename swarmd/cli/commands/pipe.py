@@ -16,10 +16,10 @@ from pathlib import Path
 from swarmd.cli.command import Session, command, switch
 from swarmd.client.http import Client, path
 from swarmd.client.polling import poll
-from swarmd.engine.streams import STDOUT, Frames
 from swarmd.errors import ProgramError, UnavailableError
 from swarmd.lib.printable import one_line
 from swarmd.linux.exec_guard import ExecGuard
+lazy from swarmd.engine.streams import STDOUT, Frames
 
 _CHUNK_BYTES = 1 << 20
 #: How much of the command's last error output is quoted in the error message.

@@ -9,18 +9,15 @@ import functools
 import math
 import os
 from collections.abc import Mapping, Sequence
-from dataclasses import replace
 from typing import Any
+lazy from dataclasses import replace
 
 import click
 
-from swarmd import compose
 from swarmd.cli.command import Parsed, Session, SeveralError, command, repeated, switch
-from swarmd.cli.commands._renamed import check_not_renamed
 from swarmd.cli.commands._replacing import can_ask, confirm, confirm_replacement, replace_flag
 from swarmd.cli.commands.stack.messages import PRINTED
 from swarmd.cli.commands.stack.ttl import TtlPlan, ttl_flag
-from swarmd.cli.commands.stack.wait import wait_for
 from swarmd.cli.commands.status import describe_missing_backups
 from swarmd.cli.commands.swarms.release import deploy_in_order
 from swarmd.cli.commands.up_git import git_flags
@@ -32,10 +29,24 @@ from swarmd.cli.registry import auth_header
 from swarmd.cli.warning_log import WarningLog
 from swarmd.client.http import Client, Json
 from swarmd.client.polling import Deadline, retry
-from swarmd.compose.dialects.relations import name_in
-from swarmd.compose.project.mounts import list_explicit_names
-from swarmd.deploy.commit import repeat_while_outdated
-from swarmd.deploy.down import (
+from swarmd.deploy.messages import SILENT, Messages
+from swarmd.deploy.remove import remove_app_record
+from swarmd.errors import InvalidArgumentError, SwarmError
+from swarmd.lib.advice import NextStep
+from swarmd.lib.golang import nanoseconds
+from swarmd.lib.printable import in_lines, one_line
+from swarmd.model.deployment.project import Source
+from swarmd.model.deployment.rollout import PullPolicy
+lazy from swarmd import compose
+lazy from swarmd.cli.commands._renamed import check_not_renamed
+lazy from swarmd.cli.commands.stack.follow import stop_following
+lazy from swarmd.cli.commands.stack.manage import remove_stacks
+lazy from swarmd.cli.commands.stack.wait import wait_for
+lazy from swarmd.cli.plan.run import CHANGES, show
+lazy from swarmd.compose.dialects.relations import name_in
+lazy from swarmd.compose.project.mounts import list_explicit_names
+lazy from swarmd.deploy.commit import repeat_while_outdated
+lazy from swarmd.deploy.down import (
     Scope,
     check_may_remove,
     describe_stale_folders,
@@ -45,32 +56,21 @@ from swarmd.deploy.down import (
     remove_volumes,
     skip_foreign_volumes,
 )
-from swarmd.deploy.facts import fetch_project, look_at
-from swarmd.deploy.generated import list_generated, may_leave_data, remove_generated
-from swarmd.deploy.inputs import describe_undone_edits
-from swarmd.deploy.login_headers import Logins
-from swarmd.deploy.logins import limit_to_private
-from swarmd.deploy.messages import SILENT, Messages
-from swarmd.deploy.pipeline import ProjectPlan, plan_project, plan_pull
-from swarmd.deploy.pool_moves import PoolMoves
-from swarmd.deploy.project import Asked, Project, find
-from swarmd.deploy.pulls import Puller
-from swarmd.deploy.remove import remove_app_record
-from swarmd.deploy.request import Request
-from swarmd.deploy.revision import Deployment, terms_of
-from swarmd.deploy.ship.copies import PendingCopies
-from swarmd.deploy.up import addresses, unnamed_volumes
-from swarmd.deploy.wording import FileNames
-from swarmd.errors import InvalidArgumentError, SwarmError
-from swarmd.lib.advice import NextStep
-from swarmd.lib.golang import nanoseconds
-from swarmd.lib.printable import in_lines, one_line
-from swarmd.model.deployment.project import Source
-from swarmd.model.deployment.rollout import PullPolicy
-lazy from swarmd.cli.commands.stack.follow import stop_following
-lazy from swarmd.cli.commands.stack.manage import remove_stacks
-lazy from swarmd.cli.plan.run import CHANGES, show
+lazy from swarmd.deploy.facts import fetch_project, look_at
+lazy from swarmd.deploy.generated import list_generated, may_leave_data, remove_generated
+lazy from swarmd.deploy.inputs import describe_undone_edits
+lazy from swarmd.deploy.login_headers import Logins
+lazy from swarmd.deploy.logins import limit_to_private
+lazy from swarmd.deploy.pipeline import ProjectPlan, plan_project, plan_pull
+lazy from swarmd.deploy.pool_moves import PoolMoves
+lazy from swarmd.deploy.project import Asked, Project, find
+lazy from swarmd.deploy.pulls import Puller
+lazy from swarmd.deploy.request import Request
+lazy from swarmd.deploy.revision import Deployment, terms_of
+lazy from swarmd.deploy.ship.copies import PendingCopies
 lazy from swarmd.deploy.take_over.hand_back import hand_back
+lazy from swarmd.deploy.up import addresses, unnamed_volumes
+lazy from swarmd.deploy.wording import FileNames
 
 
 def _find_project(flags: Mapping[str, Any], *, needs_files: bool = True) -> Project:

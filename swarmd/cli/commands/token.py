@@ -13,8 +13,8 @@ from swarmd.cli.flags import rights
 from swarmd.cli.format.tables import Json, age, json_text, table, utc_now
 from swarmd.client.http import ApiError, Client, path, required
 from swarmd.errors import InvalidArgumentError
-from swarmd.lib.api_tokens import SECRET_BYTES, digest_of, token_text
 from swarmd.model.settings import API_LISTEN
+lazy from swarmd.lib.api_tokens import SECRET_BYTES, digest_of, token_text
 
 TOKENS = "/swarmd/tokens"
 IS_OFF = "the remote API is off: turn it on with `swarmd swarm update --api-listen :2376`"

@@ -1,18 +1,18 @@
 """`swarmd up --git`: deploys one commit from this machine, or has the swarm follow a branch."""
 
 import functools
-import tempfile
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
+lazy import tempfile
 
 import click
 
 from swarmd.cli.command import Parsed, Session, given_names, repeated
 from swarmd.cli.flags.parse import positive_duration
 from swarmd.errors import InvalidArgumentError
-from swarmd.lib.large_files import choose_large_temp_dir
 lazy from swarmd.cli.commands.stack import from_git
+lazy from swarmd.lib.large_files import choose_large_temp_dir
 
 _OPTIONS = (
     click.option("--git", metavar="URL[#REF]", help="Deploy the project of a git repository"),

@@ -14,8 +14,8 @@ from swarmd.cli.command import Session, command, switch
 from swarmd.cli.flags import rights
 from swarmd.cli.format.tables import Json, table
 from swarmd.client.http import path, required
-from swarmd.console import passwords
 from swarmd.errors import InvalidArgumentError
+lazy from swarmd.console import passwords
 
 _USERS = "/swarmd/users"
 _from_stdin = switch("--password-stdin", text="Take the password from stdin")

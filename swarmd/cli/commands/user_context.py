@@ -4,12 +4,11 @@ import io
 import json
 import os
 import sys
-import tarfile
 from datetime import UTC, datetime, timedelta
+lazy import tarfile
 
 import click
 
-from swarmd.ca.api_certificates import client_certificate
 from swarmd.cli.command import Session, command
 from swarmd.cli.commands._old_api import describe_old_version, fetch_old_version
 from swarmd.cli.commands.token import IS_OFF, stored
@@ -18,6 +17,7 @@ from swarmd.cli.format.tables import utc_now
 from swarmd.client.http import Client
 from swarmd.errors import InvalidArgumentError, PreconditionError
 from swarmd.model.settings import API_CERTIFICATE, API_LISTEN, API_NAMES, value
+lazy from swarmd.ca.api_certificates import client_certificate
 
 #: How much of the user's name goes into the certificate's name, which adds a random suffix.
 _NAME_CHARS = 57

@@ -11,9 +11,9 @@ import click
 from swarmd.cli.command import switch
 from swarmd.client.http import Json
 from swarmd.deploy.messages import Messages
-from swarmd.deploy.wording import FileNames, abridge, word_differences, word_plan
 from swarmd.lib.printable import in_lines, one_line
 lazy from swarmd.deploy.planner.plan import Plan
+lazy from swarmd.deploy.wording import FileNames, abridge, word_differences, word_plan
 
 verbose_flag = switch(
     "--verbose", text="Also show general remarks, and the swarm's own names and labels"

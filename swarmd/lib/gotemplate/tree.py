@@ -1,10 +1,12 @@
-"""The syntax tree of a template.  Nodes print as in Go, since errors quote them."""
+"""The syntax tree of a template.  Nodes print as in Go, since errors quote them.
 
-from dataclasses import dataclass
+They are named tuples, because dataclasses take much longer to define, and every list has a template.
+"""
+
+from typing import NamedTuple
 
 
-@dataclass(frozen=True, slots=True)
-class Dot:
+class Dot(NamedTuple):
     """The current value, written `.`."""
 
     at: int
@@ -13,8 +15,7 @@ class Dot:
         return "."
 
 
-@dataclass(frozen=True, slots=True)
-class Nil:
+class Nil(NamedTuple):
     """`nil`."""
 
     at: int
@@ -23,8 +24,7 @@ class Nil:
         return "nil"
 
 
-@dataclass(frozen=True, slots=True)
-class Literal:
+class Literal(NamedTuple):
     """A string, character, number or boolean; `text` is its source text."""
 
     at: int
@@ -35,8 +35,7 @@ class Literal:
         return self.text
 
 
-@dataclass(frozen=True, slots=True)
-class Name:
+class Name(NamedTuple):
     """A function's name."""
 
     at: int
@@ -46,8 +45,7 @@ class Name:
         return self.name
 
 
-@dataclass(frozen=True, slots=True)
-class Fields:
+class Fields(NamedTuple):
     """A variable or a chain of fields: `.A.B`, `$x.A`, `$x`, `(…).A`.
 
     Attributes:
@@ -63,8 +61,7 @@ class Fields:
         return fields if self.of is None else shown(self.of) + fields
 
 
-@dataclass(frozen=True, slots=True)
-class Command:
+class Command(NamedTuple):
     """An operand, or a function or method with its arguments."""
 
     at: int
@@ -74,8 +71,7 @@ class Command:
         return " ".join(map(shown, self.operands))
 
 
-@dataclass(frozen=True, slots=True)
-class Pipeline:
+class Pipeline(NamedTuple):
     """Commands; each gets the value of the one before it as its last argument.
 
     Attributes:
@@ -97,15 +93,13 @@ class Pipeline:
 type Operand = Dot | Nil | Literal | Name | Fields | Pipeline
 
 
-@dataclass(frozen=True, slots=True)
-class Action:
+class Action(NamedTuple):
     """`{{pipeline}}`."""
 
     pipeline: Pipeline
 
 
-@dataclass(frozen=True, slots=True)
-class Branches:
+class Branches(NamedTuple):
     """`if` or `with`: the first pipeline that is true decides what is written."""
 
     is_with: bool
@@ -113,8 +107,7 @@ class Branches:
     otherwise: Body
 
 
-@dataclass(frozen=True, slots=True)
-class Range:
+class Range(NamedTuple):
     """`range`: the body for each item, or `otherwise`."""
 
     pipeline: Pipeline
@@ -122,15 +115,13 @@ class Range:
     otherwise: Body
 
 
-@dataclass(frozen=True, slots=True)
-class Leave:
+class Leave(NamedTuple):
     """`break` or `continue`."""
 
     keyword: str
 
 
-@dataclass(frozen=True, slots=True)
-class Include:
+class Include(NamedTuple):
     """A `template` action, or the call that a `block` makes.  Without a pipeline the data is nil."""
 
     at: int

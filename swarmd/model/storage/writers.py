@@ -64,7 +64,7 @@ _SOCKET_TREES = ("/run", "/var/run", "/tmp/.X11-unix")  # noqa: S108
 class Conflict(NamedTuple):
     """A running container outside the swarm that can write to a task's data."""
 
-    foreign: Writer
+    foreign: "Writer"  # noqa: UP037 - a NamedTuple would load the lazy import, and msgspec with it
     #: the shared source, as the task mounts it
     source: str
 

@@ -10,13 +10,13 @@ import click
 
 from swarmd.cli.command import TYPED, Session, command, repeated, switch
 from swarmd.cli.commands import docker_cli
-from swarmd.cli.commands.daily import terminal
-from swarmd.cli.commands.daily.target import fetch_container_name, find_task, warn
 from swarmd.cli.flags import parse
 from swarmd.client.files import text
 from swarmd.client.http import Client, Json, path
 from swarmd.client.polling import poll
 from swarmd.errors import InvalidArgumentError, UnavailableError
+lazy from swarmd.cli.commands.daily import terminal
+lazy from swarmd.cli.commands.daily.target import fetch_container_name, find_task, warn
 
 #: The engine may store the exit code a moment after the output has ended.
 _EXIT_TIMEOUT_S = 5.0

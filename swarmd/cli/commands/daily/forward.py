@@ -9,10 +9,10 @@ import threading
 import click
 
 from swarmd.cli.command import Session, command
-from swarmd.cli.commands.daily.target import Target, warn
-from swarmd.client.duplex import CHUNK_BYTES, Duplex
 from swarmd.client.http import path
 from swarmd.errors import InvalidArgumentError, PreconditionError, SwarmError
+lazy from swarmd.cli.commands.daily.target import Target, warn
+lazy from swarmd.client.duplex import CHUNK_BYTES, Duplex
 
 _LOOPBACK = "127.0.0.1"
 _MAX_PORT = 65535

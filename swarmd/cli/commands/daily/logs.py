@@ -8,8 +8,6 @@ from typing import Any
 import click
 
 from swarmd.cli.command import Session, command, switch
-from swarmd.cli.commands.daily.target import Target, has_ended, warn
-from swarmd.cli.commands.service.logs import as_text, format_remark, frames, parsed_details
 from swarmd.cli.flags import parse
 from swarmd.cli.format.tasks import Names
 from swarmd.client.http import Json, path
@@ -17,6 +15,8 @@ from swarmd.errors import InvalidArgumentError, PreconditionError, UnavailableEr
 from swarmd.lib.advice import NextStep
 from swarmd.lib.printable import one_line
 from swarmd.model.labels import SERVICE_ID_LABEL, TASK_ID_LABEL
+lazy from swarmd.cli.commands.daily.target import Target, has_ended, warn
+lazy from swarmd.cli.commands.service.logs import as_text, format_remark, frames, parsed_details
 
 #: The stream numbers by which the daemon marks its own errors and warnings among the log lines.
 _SYSTEM_ERROR = 3

@@ -6,22 +6,22 @@ from typing import Any
 import click
 
 from swarmd.cli.command import FORMAT_HELP, Session, command, repeated, switch
-from swarmd.cli.commands.daily.target import (
-    Target,
-    get_container_id,
-    has_ended,
-    is_running,
-)
 from swarmd.cli.format import tables
 from swarmd.cli.format.listing import listed
 from swarmd.cli.format.tasks import Names, print_warnings
 from swarmd.client.http import Json
-from swarmd.compose.convert import IMAGE_LABEL
 from swarmd.errors import InvalidArgumentError
 from swarmd.lib.printable import one_line
 from swarmd.model.deployment.project import ONE_OFF_OF_LABEL
 from swarmd.model.names import short_image
 from swarmd.model.networking.port_addresses import HOST_IP, bracketed, from_label
+lazy from swarmd.cli.commands.daily.target import (
+    Target,
+    get_container_id,
+    has_ended,
+    is_running,
+)
+lazy from swarmd.compose.convert import IMAGE_LABEL
 
 _STATES = ("paused", "restarting", "removing", "running", "dead", "created", "exited")
 _COLUMNS = ("Name", "Image", "Service", "Node", "RunningFor", "Status", "Ports")

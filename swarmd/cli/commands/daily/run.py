@@ -10,44 +10,44 @@ import io
 import os
 import sys
 from collections.abc import Mapping, Sequence
-from dataclasses import replace
 from typing import Any, cast
+lazy from dataclasses import replace
 
 import click
 
-from swarmd import compose
 from swarmd.cli.command import Session, command, repeated, switch
-from swarmd.cli.commands._renamed import check_not_renamed
-from swarmd.cli.commands.daily import terminal
-from swarmd.cli.commands.daily.attach import OneOff
-from swarmd.cli.commands.daily.deployed import derive_from_deployed, fetch_running_image
-from swarmd.cli.commands.daily.one_off import derive_spec
-from swarmd.cli.commands.daily.overrides import add_overrides
-from swarmd.cli.commands.daily.target import Target, is_running, warn
-from swarmd.cli.commands.project import up
 from swarmd.cli.flags import parse
 from swarmd.cli.registry import auth_header
 from swarmd.client.files import text
 from swarmd.client.http import path
 from swarmd.client.planned import PlannedClient
 from swarmd.client.services import warnings_of
-from swarmd.compose import api
-from swarmd.compose.convert import IMAGE_LABEL
-from swarmd.compose.dialects.relations import name_in
-from swarmd.compose.reading.envfile import parse_as_compose
-from swarmd.compose.selection import chosen
-from swarmd.deploy.commit import repeat_while_outdated
-from swarmd.deploy.facts import ClientFacts, fetch_project
-from swarmd.deploy.logins import limit_to_private
 from swarmd.deploy.messages import SILENT, Messages
-from swarmd.deploy.pipeline import ProjectPlan, plan_project, start_servers
-from swarmd.deploy.request import Request
-from swarmd.deploy.sources import DeployedProject
 from swarmd.errors import InvalidArgumentError, PreconditionError
 from swarmd.lib.advice import NextStep
 from swarmd.model.deployment.project import Source
 from swarmd.model.names import MAX_DNS_NAME
 from swarmd.model.storage.volumes import SHARED_HOME, Spec
+lazy from swarmd import compose
+lazy from swarmd.cli.commands._renamed import check_not_renamed
+lazy from swarmd.cli.commands.daily import terminal
+lazy from swarmd.cli.commands.daily.attach import OneOff
+lazy from swarmd.cli.commands.daily.deployed import derive_from_deployed, fetch_running_image
+lazy from swarmd.cli.commands.daily.one_off import derive_spec
+lazy from swarmd.cli.commands.daily.overrides import add_overrides
+lazy from swarmd.cli.commands.daily.target import Target, is_running, warn
+lazy from swarmd.cli.commands.project import up
+lazy from swarmd.compose import api
+lazy from swarmd.compose.convert import IMAGE_LABEL
+lazy from swarmd.compose.dialects.relations import name_in
+lazy from swarmd.compose.reading.envfile import parse_as_compose
+lazy from swarmd.compose.selection import chosen
+lazy from swarmd.deploy.commit import repeat_while_outdated
+lazy from swarmd.deploy.facts import ClientFacts, fetch_project
+lazy from swarmd.deploy.logins import limit_to_private
+lazy from swarmd.deploy.pipeline import ProjectPlan, plan_project, start_servers
+lazy from swarmd.deploy.request import Request
+lazy from swarmd.deploy.sources import DeployedProject
 
 _PULL = ("policy", "missing", "always", "never")
 

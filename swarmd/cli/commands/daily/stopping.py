@@ -6,23 +6,23 @@ from typing import Any
 
 import click
 
-from swarmd import compose
 from swarmd.cli.board import Board
 from swarmd.cli.command import Session, command, switch
-from swarmd.cli.commands.daily.target import Target, get_container_id, has_ended, warn
 from swarmd.cli.warning_log import WarningLog
 from swarmd.client.http import Client, Json, filters, path
 from swarmd.client.nodes import list_down_nodes
 from swarmd.client.polling import Deadline, poll
-from swarmd.compose import model
-from swarmd.compose.dialects.relations import in_start_order
-from swarmd.compose.selection import chosen
 from swarmd.defaults import STOP_GRACE
 from swarmd.errors import InvalidArgumentError, PreconditionError
 from swarmd.lib.advice import NextStep
 from swarmd.lib.printable import one_line
 from swarmd.model.deployment.project import COMPOSE
 from swarmd.model.settings import BACKUP, BACKUP_COMMAND
+lazy from swarmd import compose
+lazy from swarmd.cli.commands.daily.target import Target, get_container_id, has_ended, warn
+lazy from swarmd.compose import model
+lazy from swarmd.compose.dialects.relations import in_start_order
+lazy from swarmd.compose.selection import chosen
 
 _POLL_INTERVAL_S = 0.2
 #: How long a stop may take beyond its hooks and its grace period.

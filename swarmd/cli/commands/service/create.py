@@ -9,13 +9,10 @@ import click
 from swarmd.cli.command import Session, command, given_names, switch
 from swarmd.cli.commands.service.flags import add_create_flags, add_update_flags
 from swarmd.cli.commands.service.manage import post_update, show_warnings
-from swarmd.cli.commands.service.spec import create_spec
-from swarmd.cli.commands.service.update import is_other_flag_given, list_port_warnings, updated_spec
 from swarmd.cli.flags.parse import env_file
 from swarmd.cli.format.tables import Json
 from swarmd.cli.plan.dry_run import plannable
 from swarmd.cli.registry import auth_header
-from swarmd.cli.wait import wait_on_service
 from swarmd.client.digests import Digests, tagged
 from swarmd.client.files import text
 from swarmd.client.http import ApiError, Client, path
@@ -24,7 +21,14 @@ from swarmd.client.services import is_scheduled
 from swarmd.errors import InvalidArgumentError
 from swarmd.model.names import BUILT, NAMESPACE_LABEL
 from swarmd.model.settings import FOLLOW_IMAGE, updates_image
+lazy from swarmd.cli.commands.service.spec import create_spec
+lazy from swarmd.cli.commands.service.update import (
+    is_other_flag_given,
+    list_port_warnings,
+    updated_spec,
+)
 lazy from swarmd.cli.commands.stack.history import check_built
+lazy from swarmd.cli.wait import wait_on_service
 lazy from swarmd.compose.networks import creation_of
 
 

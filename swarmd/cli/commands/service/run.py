@@ -6,15 +6,15 @@ import click
 
 from swarmd.cli.command import Session, command, switch
 from swarmd.cli.commands.service.manage import post_update, show_warnings
-from swarmd.cli.commands.service.spec import JOB_MODES
-from swarmd.cli.format.progress import run_of
 from swarmd.cli.format.tables import Json, age, capitalized, short_id, table, utc_now
 from swarmd.cli.format.tasks import Names
-from swarmd.cli.wait import wait_on_service
 from swarmd.client.http import ApiError, Client, filters, path
 from swarmd.client.polling import retry
 from swarmd.errors import PreconditionError
 from swarmd.lib.printable import one_line
+lazy from swarmd.cli.commands.service.spec import JOB_MODES
+lazy from swarmd.cli.format.progress import run_of
+lazy from swarmd.cli.wait import wait_on_service
 
 
 @command("run", "JOB [-- ARG...]", count=(1, None))

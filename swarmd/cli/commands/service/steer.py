@@ -4,9 +4,9 @@ import click
 
 from swarmd.cli.command import Session, command, switch
 from swarmd.cli.commands.service.manage import show_warnings
-from swarmd.cli.wait import wait_on_service
 from swarmd.client.http import path
 from swarmd.client.polling import retry
+lazy from swarmd.cli.wait import wait_on_service
 
 _DETACH = "Exit immediately instead of waiting for the service to converge"
 _QUIET = "Suppress progress output"

@@ -1,19 +1,19 @@
 """`swarmd stack check`: reports how each key of stack files is handled; needs no swarm."""
 
 from collections.abc import Sequence
-from dataclasses import replace
+lazy from dataclasses import replace
 
 import click
 
-from swarmd import compose
 from swarmd.cli.command import Session, command, repeated
-from swarmd.cli.commands.stack.files import load
 from swarmd.client.files import payload_data
-from swarmd.compose.check import checked
-from swarmd.compose.data_notes import placement_notes, writer_notes
-from swarmd.compose.unstartable import check_startable
 from swarmd.lib.printable import in_lines
+lazy from swarmd import compose
 lazy from swarmd.api.writes.rehearsal import rehearse
+lazy from swarmd.cli.commands.stack.files import load
+lazy from swarmd.compose.check import checked
+lazy from swarmd.compose.data_notes import placement_notes, writer_notes
+lazy from swarmd.compose.unstartable import check_startable
 
 #: The stack's name during a check.  Any name will do, because nothing is deployed.
 _STACK = "stack"

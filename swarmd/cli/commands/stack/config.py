@@ -5,8 +5,8 @@ from collections.abc import Sequence
 import click
 
 from swarmd.cli.command import Session, command, repeated, switch
-from swarmd.cli.commands.stack.files import load
-from swarmd.compose.render import render
+lazy from swarmd.cli.commands.stack.files import load
+lazy from swarmd.compose.render import render
 
 
 @command("config")

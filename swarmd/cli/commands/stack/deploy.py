@@ -6,7 +6,6 @@ from typing import Any
 
 import click
 
-from swarmd import compose
 from swarmd.cli.command import (
     Parsed,
     Session,
@@ -15,24 +14,25 @@ from swarmd.cli.command import (
     repeated,
     switch,
 )
-from swarmd.cli.commands.stack.files import find_pin, folder_of, load_with_files
 from swarmd.cli.commands.stack.manage import valid_name
 from swarmd.cli.commands.stack.messages import PRINTED
-from swarmd.cli.commands.stack.wait import wait_for
 from swarmd.cli.flags.parse import positive_duration
 from swarmd.cli.plan.dry_run import show_values_flag
 from swarmd.cli.registry import auth_header
 from swarmd.client.files import payload_data
 from swarmd.client.http import Client, Json
 from swarmd.client.planned import PlannedClient
-from swarmd.deploy.commit import Commit
 from swarmd.deploy.messages import Messages, record_warnings
-from swarmd.deploy.revision import DeploymentClient, apply_plan, has_progress, terms_of
-from swarmd.deploy.steps import Options, deploy_stack, prepare, rehearse, send
 from swarmd.errors import InvalidArgumentError, PreconditionError
+lazy from swarmd import compose
+lazy from swarmd.cli.commands.stack.files import find_pin, folder_of, load_with_files
+lazy from swarmd.cli.commands.stack.wait import wait_for
 lazy from swarmd.cli.plan.run import record, show
+lazy from swarmd.deploy.commit import Commit
+lazy from swarmd.deploy.revision import DeploymentClient, apply_plan, has_progress, terms_of
 lazy from swarmd.deploy.ship import build_and_ship
 lazy from swarmd.deploy.ship.copies import PendingCopies
+lazy from swarmd.deploy.steps import Options, deploy_stack, prepare, rehearse, send
 
 #: The only flags that may be given together with `--plan`.
 _WITH_A_PLAN = {"plan", "detach", "quiet", "atomic", "timeout", "message"}

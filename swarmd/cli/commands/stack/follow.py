@@ -14,7 +14,7 @@ from swarmd.client.polling import poll
 from swarmd.errors import InvalidArgumentError, PreconditionError
 from swarmd.lib.printable import in_lines, one_line
 from swarmd.model.deployment.branch import CommitState, describe_commit
-from swarmd.model.spec import SECOND
+lazy from swarmd.model.spec import SECOND
 
 _STATES = {
     CommitState.PENDING: "is being prepared",

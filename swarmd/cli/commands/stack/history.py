@@ -13,10 +13,8 @@ import click
 
 from swarmd.cli.advice import restore_streams
 from swarmd.cli.command import Session, command, switch
-from swarmd.cli.commands._replacing import confirm
 from swarmd.cli.commands.history import name_principal
 from swarmd.cli.commands.stack.manage import valid_name
-from swarmd.cli.commands.stack.wait import wait_for
 from swarmd.cli.format.tables import Json, age, table, utc_now
 from swarmd.cli.plan.differences import objects
 from swarmd.cli.plan.dry_run import check_values_flag, show_values_flag
@@ -25,12 +23,14 @@ from swarmd.cli.plan.run import print_lines, show
 from swarmd.cli.registry import auth_header
 from swarmd.client.http import ApiError, Client, ask_for_values, path
 from swarmd.client.undo import GOES_ON, await_undo, describe_loss
-from swarmd.deploy.facts import fetch_project
-from swarmd.deploy.revision import Deployment, announce
-from swarmd.deploy.wording import FileNames
 from swarmd.errors import InvalidArgumentError, PreconditionError
 from swarmd.lib.printable import in_lines, one_line
 from swarmd.model.names import BUILT, built_prefix, short_image
+lazy from swarmd.cli.commands._replacing import confirm
+lazy from swarmd.cli.commands.stack.wait import wait_for
+lazy from swarmd.deploy.facts import fetch_project
+lazy from swarmd.deploy.revision import Deployment, announce
+lazy from swarmd.deploy.wording import FileNames
 
 _HEADINGS = ("REVISION", "CREATED", "BY", "ACTION", "CHANGED", "OUTCOME", "IMAGES", "MESSAGE")
 #: How many objects a cell names before it counts the rest.

@@ -14,9 +14,7 @@ from swarmd.cli.command import (
     switch,
 )
 from swarmd.cli.format.listing import filter_value, listed, parsed_filters
-from swarmd.cli.format.progress import RUNNING, STATES
 from swarmd.cli.format.tables import natural_key, utc_now
-from swarmd.client.expiries import fetch_expiries, format_expiry
 from swarmd.client.http import Client, filters, path
 from swarmd.client.nodes import list_down_nodes
 from swarmd.client.polling import poll, retry
@@ -25,7 +23,9 @@ from swarmd.lib.printable import one_line
 from swarmd.model.names import NAMESPACE_LABEL
 lazy from swarmd.cli.commands.service.manage import listed_services, service_list
 lazy from swarmd.cli.commands.stack.messages import PRINTED
+lazy from swarmd.cli.format.progress import RUNNING, STATES
 lazy from swarmd.cli.format.tasks import Names, print_tasks
+lazy from swarmd.client.expiries import fetch_expiries, format_expiry
 lazy from swarmd.deploy.messages import Messages
 lazy from swarmd.deploy.remove import name_of, remove_all
 lazy from swarmd.deploy.revision import DeploymentClient

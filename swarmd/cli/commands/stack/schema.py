@@ -5,7 +5,7 @@ import json
 import click
 
 from swarmd.cli.command import Session, command
-from swarmd.compose.format.editor_schema import build_editor_schema
+lazy from swarmd.compose.format.editor_schema import build_editor_schema
 
 
 @command("schema")

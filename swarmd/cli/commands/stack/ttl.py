@@ -8,11 +8,11 @@ import click
 
 from swarmd.cli.command import Parsed, Session, command
 from swarmd.cli.flags.rights import parse_lifetime
-from swarmd.client.expiries import fetch_expiries, format_expiry, send_ttl
 from swarmd.client.http import Client, Json
 from swarmd.client.polling import retry
 from swarmd.errors import InvalidArgumentError, PreconditionError
 from swarmd.lib.golang import lifetime_text
+lazy from swarmd.client.expiries import fetch_expiries, format_expiry, send_ttl
 
 
 def _parse_ttl(text: str) -> int:

@@ -8,15 +8,15 @@ import click
 
 from swarmd.cli.command import Parsed, Session, command, given_names, switch
 from swarmd.cli.commands.swarm.flags import ca_flags, merged_spec, pem_file
-from swarmd.cli.format.progress import Line
 from swarmd.cli.format.tables import Json
-from swarmd.cli.wait import Display
 from swarmd.client.http import ApiError, Client
 from swarmd.client.polling import poll, retry
 from swarmd.errors import InvalidArgumentError, PreconditionError, UnavailableError
 from swarmd.lib.advice import Advice, NextStep, chain_steps
 from swarmd.lib.printable import one_line
 from swarmd.model.node_steps import advise_removing
+lazy from swarmd.cli.format.progress import Line
+lazy from swarmd.cli.wait import Display
 
 _POLL_INTERVAL_S = 0.2
 _RESTORE_LOST = ("swarmd", "volume", "restore", "--lost")

@@ -10,15 +10,26 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import click
-import msgspec
+lazy import msgspec
 
 from swarmd.cli.command import Session, SeveralError, command, switch
-from swarmd.cli.commands.hosts import remote
-from swarmd.cli.commands.swarm_mode import _addressing, _docker, _swarmd
-from swarmd.cli.commands.swarm_mode._back_plan import BackPlan, check_host, check_nodes, plan_back
-from swarmd.cli.commands.swarm_mode._engines import connect_engine, read_host
-from swarmd.cli.commands.swarm_mode._record import FILE, Record, Stage, parse_record
-from swarmd.cli.commands.swarm_mode._site import (
+from swarmd.client import named_swarms, remembered
+from swarmd.client.operations import OPERATIONS
+from swarmd.client.polling import retry
+from swarmd.defaults import API_HOST
+from swarmd.errors import PreconditionError, SwarmError, UnavailableError
+from swarmd.model.storage.operation import Action
+lazy from swarmd.cli.commands.hosts import remote
+lazy from swarmd.cli.commands.swarm_mode import _addressing, _docker, _swarmd
+lazy from swarmd.cli.commands.swarm_mode._back_plan import (
+    BackPlan,
+    check_host,
+    check_nodes,
+    plan_back,
+)
+lazy from swarmd.cli.commands.swarm_mode._engines import connect_engine, read_host
+lazy from swarmd.cli.commands.swarm_mode._record import FILE, Record, Stage, parse_record
+lazy from swarmd.cli.commands.swarm_mode._site import (
     Site,
     ask_for_key,
     confirm,
@@ -26,13 +37,7 @@ from swarmd.cli.commands.swarm_mode._site import (
     run_on_each,
     wait,
 )
-from swarmd.client import named_swarms, remembered
-from swarmd.client.docker_swarm import read_objects
-from swarmd.client.operations import OPERATIONS
-from swarmd.client.polling import retry
-from swarmd.defaults import API_HOST
-from swarmd.errors import PreconditionError, SwarmError, UnavailableError
-from swarmd.model.storage.operation import Action
+lazy from swarmd.client.docker_swarm import read_objects
 
 #: These operations change no volume, so the hand-back may end them.
 _HARMLESS_ACTIONS = (Action.BACKUP, Action.PRUNE)

@@ -7,10 +7,10 @@ import click
 
 from swarmd.cli.command import LazyGroup, Session, command, switch
 from swarmd.cli.format.tables import table
-from swarmd.client import https, named_swarms, remembered
 from swarmd.client.http import Client
 from swarmd.client.manager_choice import Record, format_record, learn
 from swarmd.errors import InvalidArgumentError, PreconditionError
+lazy from swarmd.client import https, named_swarms, remembered
 
 _TIMEOUT_S = 20.0
 _MAX_TOKEN_BYTES = 1024

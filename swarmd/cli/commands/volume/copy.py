@@ -3,26 +3,26 @@
 import contextlib
 import os
 import sys
-import tempfile
 from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 from typing import Any
+lazy import tempfile
 
 import click
 
 from swarmd.cli.command import Session, command, switch
-from swarmd.cli.commands.daily.target import warn
 from swarmd.cli.commands.volume.operations import report_outcomes
 from swarmd.cli.flags.project import project_flags
-from swarmd.cli.format.progress import Line
-from swarmd.cli.wait import Display
 from swarmd.client.http import Client
-from swarmd.deploy.project import Asked, NoProjectError, find
-from swarmd.deploy.tar_streams import open_source
-from swarmd.deploy.volume_copies import OnProgress, Target, export_volume, import_volume
-from swarmd.deploy.volume_targets import resolve_target
 from swarmd.errors import InvalidArgumentError
 from swarmd.lib.printable import one_line
+lazy from swarmd.cli.commands.daily.target import warn
+lazy from swarmd.cli.format.progress import Line
+lazy from swarmd.cli.wait import Display
+lazy from swarmd.deploy.project import Asked, NoProjectError, find
+lazy from swarmd.deploy.tar_streams import open_source
+lazy from swarmd.deploy.volume_copies import OnProgress, Target, export_volume, import_volume
+lazy from swarmd.deploy.volume_targets import resolve_target
 
 _STDOUT = "-"
 

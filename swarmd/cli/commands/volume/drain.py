@@ -6,15 +6,15 @@ import click
 
 from swarmd.cli.command import Session, command, switch
 from swarmd.cli.commands.volume.operations import carry_out, describe_plan, report_outcomes
-from swarmd.cli.format.progress import Line
 from swarmd.cli.format.tables import Json
-from swarmd.cli.wait import Display
 from swarmd.client.http import Client, path
 from swarmd.client.nodes import update_node
 from swarmd.client.operations import OPERATIONS
 from swarmd.client.polling import poll, retry
 from swarmd.errors import PreconditionError
 from swarmd.lib.printable import in_values, one_line
+lazy from swarmd.cli.format.progress import Line
+lazy from swarmd.cli.wait import Display
 
 _HAND_OVER_TIMEOUT_S = 60.0
 _MOVES_GO_ON = "The moves go on in the background: see `swarmd volume ps`"

@@ -10,7 +10,6 @@ from collections.abc import Mapping, Sequence
 import click
 
 from swarmd.cli.command import FORMAT_HELP, Session, command, switch
-from swarmd.cli.commands.daily.target import find_target, qualify_slot
 from swarmd.cli.commands.volume.operations import describe_mode
 from swarmd.cli.format.listing import Row, listed
 from swarmd.cli.format.tables import Json, age, natural_key, utc_now
@@ -18,6 +17,7 @@ from swarmd.client.operations import OPERATIONS, local_time
 from swarmd.lib.advice import Advice, NextStep
 from swarmd.lib.golang import size_text
 from swarmd.lib.printable import one_line
+lazy from swarmd.cli.commands.daily.target import find_target, qualify_slot
 
 _VOLUME_HEADINGS = {
     "Name": "NAME",

@@ -10,10 +10,7 @@ from typing import Any
 import click
 
 from swarmd.cli.command import Session, SeveralError, command, switch
-from swarmd.cli.commands.daily.target import find_target, qualify_slot
-from swarmd.cli.format.progress import Line
 from swarmd.cli.format.tables import Json
-from swarmd.cli.wait import Display
 from swarmd.client.http import Client, filters, path
 from swarmd.client.nodes import refer_to_node
 from swarmd.client.operations import (
@@ -27,9 +24,12 @@ from swarmd.client.polling import poll
 from swarmd.errors import ErrorCode, InvalidArgumentError, PreconditionError, SwarmError
 from swarmd.lib.advice import Advice, NextStep, chain_steps, format_step, name_administrator
 from swarmd.lib.printable import in_values, one_line
-from swarmd.model.storage.saves import needs_person
 from swarmd.model.storage.volumes import NO_PLACE_FOR_BACKUPS
 from swarmd.model.storage.writers import advise_removing_containers
+lazy from swarmd.cli.commands.daily.target import find_target, qualify_slot
+lazy from swarmd.cli.format.progress import Line
+lazy from swarmd.cli.wait import Display
+lazy from swarmd.model.storage.saves import needs_person
 
 AT_HELP = 'The last backup up to this time ("yesterday", "6h", "2026-12-24 18:00"), or with this id'
 _DRY_RUN = switch("--dry-run", text="Show what would happen, without doing it")

@@ -18,10 +18,10 @@ from swarmd.client import http
 from swarmd.errors import InvalidArgumentError, NotPermittedError, PreconditionError
 from swarmd.lib.golang import size_bytes, size_text
 from swarmd.lib.printable import one_line
-from swarmd.linux.storage import pool_setup
-from swarmd.linux.storage.pool import inspect_pool
-from swarmd.model.storage.pool_growth import choose_requested_size, count_reserve
-from swarmd.ports.pool import PoolInfo
+lazy from swarmd.linux.storage import pool_setup
+lazy from swarmd.linux.storage.pool import inspect_pool
+lazy from swarmd.model.storage.pool_growth import choose_requested_size, count_reserve
+lazy from swarmd.ports.pool import PoolInfo
 
 pool = LazyGroup(
     "pool",

@@ -10,23 +10,23 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 import click
-import msgspec
+lazy import msgspec
 
 from swarmd.cli.command import Parsed, Session, SeveralError, command, switch
-from swarmd.cli.commands._replacing import confirm
-from swarmd.cli.commands.daily.target import Target
-from swarmd.cli.commands.volume import _backup_keys as backup_keys
 from swarmd.cli.flags.project import OPTIONS, project_flags
 from swarmd.client.http import ApiError, Client
-from swarmd.deploy import protect as steps
-from swarmd.deploy.project import NoProjectError
 from swarmd.errors import InvalidArgumentError, PreconditionError
 from swarmd.lib.golang import size_bytes
 from swarmd.lib.printable import one_line
 from swarmd.model.setting_types import LOCATION
 from swarmd.model.settings import BACKUP_TO
-from swarmd.model.storage.credentials import format_key_command
-from swarmd.model.storage.protection import NO_BACKUP, Options, Plan, Status
+lazy from swarmd.cli.commands._replacing import confirm
+lazy from swarmd.cli.commands.daily.target import Target
+lazy from swarmd.cli.commands.volume import _backup_keys as backup_keys
+lazy from swarmd.deploy import protect as steps
+lazy from swarmd.deploy.project import NoProjectError
+lazy from swarmd.model.storage.credentials import format_key_command
+lazy from swarmd.model.storage.protection import NO_BACKUP, Options, Plan, Status
 
 
 class _Swarm(NamedTuple):

@@ -13,17 +13,17 @@ from typing import Any
 import click
 
 from swarmd.cli.command import Session, SeveralError, command, switch
-from swarmd.cli.commands._replacing import can_ask, confirm
 from swarmd.cli.flags.project import project_flags
 from swarmd.client.http import Client, Json, filters, path
-from swarmd.deploy.project import Asked, NoProjectError, find
-from swarmd.deploy.up import relabel
 from swarmd.errors import InvalidArgumentError, NotFoundError, PreconditionError, SwarmError
 from swarmd.lib.printable import one_line
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.storage.data_labels import old_copy_label
-from swarmd.model.storage.operation import KEPT_SUFFIX
 from swarmd.model.storage.writers import advise_on_holders
+lazy from swarmd.cli.commands._replacing import can_ask, confirm
+lazy from swarmd.deploy.project import Asked, NoProjectError, find
+lazy from swarmd.deploy.up import relabel
+lazy from swarmd.model.storage.operation import KEPT_SUFFIX
 
 _OLD_COPY = "old copy"
 _ORPHAN = "orphan"
