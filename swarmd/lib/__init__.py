@@ -23,6 +23,7 @@ sites        validates and matches the hosts and paths of routes
 password_cost  estimates the CPU time of a password's hash
 memo         caches results computed from immutable objects
 layered      cheap copies of large dicts and sets, and their differences
+connected    the connected sets in a graph of names
 env_comments  strips comments from the values in an env file
 trust        which certificates TLS clients accept
 releases     compares the versions of engines

@@ -30,7 +30,6 @@ from swarmd.compose.project.mounts import (
     get_target,
     list_ancestors,
     list_uses,
-    name_anonymous_volume,
     name_upload,
     show_path,
 )
@@ -38,6 +37,7 @@ from swarmd.compose.project.trees import mount_payload
 from swarmd.lib.golang import size_text
 from swarmd.model.deployment.project import COMPOSE
 from swarmd.model.storage.folders import STORE_SUFFIX
+from swarmd.model.storage.path_names import name_anonymous_volume
 from swarmd.model.storage.writers import is_within
 
 #: A config cannot be empty, but its template can expand to nothing.

@@ -23,6 +23,7 @@ from swarmd.compose.project.mounts import list_ancestors
 from swarmd.compose.project.protection import link_protected
 from swarmd.errors import ErrorCode, PreconditionError
 from swarmd.lib.advice import Advice, NextStep, decode_advice, merge_steps, name_administrator
+from swarmd.lib.connected import find_connected
 from swarmd.model.containers.container_options import PARTNER_LABELS
 from swarmd.model.node_names import choose_reference
 from swarmd.model.settings import (
@@ -428,19 +429,6 @@ def list_partners(spec: api.ServiceSpec, kinds: Collection[str] = PARTNER_LABELS
     labels = spec["TaskTemplate"]["ContainerSpec"].get("Labels", {})
     entries = ",".join(labels.get(label, "") for label in kinds).split(",")
     return [entry.partition(":")[0] for entry in entries if entry]
-
-
-def find_connected(links: Sequence[tuple[str, str]]) -> list[frozenset[str]]:
-    """Return the sets of names that these pairs link, directly or not."""
-    sets: dict[str, set[str]] = {}
-    for pair in links:
-        smaller, larger = sorted((sets.setdefault(name, {name}) for name in pair), key=len)
-        if smaller is not larger:
-            larger |= smaller
-            sets |= dict.fromkeys(smaller, larger)
-    # All members of a set refer to the same object, so its identity removes the duplicates.
-    distinct = {id(names): names for names in sets.values()}
-    return sorted(map(frozenset, distinct.values()), key=min)
 
 
 class _GroupPlacement:

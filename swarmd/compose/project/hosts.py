@@ -9,7 +9,8 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from swarmd.compose import api
 from swarmd.compose.data_notes import pins
-from swarmd.compose.project.data import Group, Swarm, find_connected, has_replicas, list_partners
+from swarmd.compose.project.data import Group, Swarm, has_replicas, list_partners
+from swarmd.lib.connected import find_connected
 from swarmd.model.containers.container_options import DEVICES, IPC, PID
 from swarmd.model.containers.task_api import is_engine_socket
 from swarmd.model.settings import is_sticky

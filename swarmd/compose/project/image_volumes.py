@@ -16,11 +16,12 @@ from typing import NamedTuple
 from swarmd.compose import api
 from swarmd.compose.convert import StackSpecs
 from swarmd.compose.project.data import has_replicas, list_partners
-from swarmd.compose.project.mounts import UNNAMED, name_anonymous_volume
+from swarmd.compose.project.mounts import UNNAMED
 from swarmd.model.containers.container_options import VOLUMES_FROM
 from swarmd.model.deployment.project import ADOPTED_LABEL, COMPOSE
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.settings import CANARY, ONE_SHOT, STICKY
+from swarmd.model.storage.path_names import name_anonymous_volume
 from swarmd.model.storage.volumes import REPLICA_SUFFIX, volumes
 
 #: Maps a service's full name to paths in its containers.

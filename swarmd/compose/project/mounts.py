@@ -5,9 +5,7 @@ becomes a volume or an *upload*: a read-only copy, made of one config or secret 
 `layout` decides which, and `carry` rewrites the project's mounts accordingly.
 """
 
-import hashlib
 import posixpath
-import re
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple, cast
@@ -22,6 +20,7 @@ from swarmd.lib.golang import size_text
 from swarmd.model.limits import PAYLOAD_BYTES
 from swarmd.model.storage import folders as folder_names
 from swarmd.model.storage import volumes
+from swarmd.model.storage.path_names import hash_path, make_slug, sanitize
 from swarmd.model.storage.writers import is_within
 
 #: The prefix of the volumes of data directories, after the stack's name.
@@ -261,24 +260,19 @@ def name_path(loaded: Loaded, uses: Sequence[Use]) -> str:
 
 def name_data_directory(folder: str, path: str) -> str:
     """Return the volume's name, without the stack's, for a path in the project's `folder`."""
-    return DATA_DIRECTORY + _make_slug(posixpath.relpath(path, folder))
+    return DATA_DIRECTORY + make_slug(posixpath.relpath(path, folder))
 
 
 def name_folder_volume(name: str) -> str:
     """Return the volume's name, without the stack's, for a result of `name_path`."""
-    return DATA_DIRECTORY + _make_slug(name.removeprefix("./"))
+    return DATA_DIRECTORY + make_slug(name.removeprefix("./"))
 
 
 def name_upload(stack: str, folder: str, path: str) -> str:
     """Return the name, without the stack's, of the secret or config that holds an uploaded file."""
     max_name_length = max(_NAME_CHARS - len(f"{stack}_file..12345678"), 1)
-    digest = _hash_path(posixpath.relpath(path, folder))
-    return f"file.{_sanitize(posixpath.basename(path))[-max_name_length:]}.{digest}"
-
-
-def name_anonymous_volume(service: str, target: str) -> str:
-    """Return the name, without the stack's, that an anonymous volume gets."""
-    return UNNAMED + _make_slug(posixpath.normpath(f"{service}/{target}"))
+    digest = hash_path(posixpath.relpath(path, folder))
+    return f"file.{sanitize(posixpath.basename(path))[-max_name_length:]}.{digest}"
 
 
 def can_upload(files: Sequence[LocalFile], *, is_written: bool) -> bool:
@@ -306,18 +300,3 @@ def classify_upload(file: LocalFile) -> Kind:
     """Return the kind of a file's upload: a secret, unless everybody may read the file."""
     is_world_readable = file.mode & 0o004
     return "config" if is_world_readable else "secret"
-
-
-def _sanitize(text: str) -> str:
-    return re.sub(r"[^A-Za-z0-9_.-]", "-", text)
-
-
-def _hash_path(text: str) -> str:
-    return hashlib.sha256(text.encode(errors="surrogateescape")).hexdigest()[:8]
-
-
-def _make_slug(path: str) -> str:
-    """Encode a path for a volume's name, uniquely.  A change of this encoding would lose users' data."""
-    if re.fullmatch(r"[A-Za-z0-9_/-]{1,100}", path):
-        return path.replace("/", ".")
-    return f"{_sanitize(path)[-100:]}..{_hash_path(path)}"

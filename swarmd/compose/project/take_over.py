@@ -23,7 +23,6 @@ from swarmd.compose.project.data import Swarm
 from swarmd.compose.project.mounts import (
     BIND_KEY,
     find_uses,
-    name_anonymous_volume,
     name_data_directory,
 )
 from swarmd.compose.project.trees import find_roots
@@ -37,6 +36,7 @@ from swarmd.model.storage.folders import (
     is_folder_volume,
     lacks_subpaths,
 )
+from swarmd.model.storage.path_names import name_anonymous_volume
 from swarmd.model.storage.places import Assumption
 from swarmd.model.storage.take_over import Copy, Installation
 from swarmd.model.storage.volumes import expand_slot, home_slot

@@ -28,7 +28,6 @@ from swarmd.compose.project.mounts import (
     find_uses,
     list_explicit_names,
     list_uses,
-    name_anonymous_volume,
     name_data_directory,
     show_path,
 )
@@ -47,6 +46,7 @@ from swarmd.deploy.ship.steps import with_images
 from swarmd.errors import PreconditionError
 from swarmd.lib.advice import Advice
 from swarmd.model.names import BUILT, NOT_BUILT, built_name
+from swarmd.model.storage.path_names import name_anonymous_volume
 from swarmd.model.storage.storage_steps import advise_restoring_lost
 from swarmd.model.storage.writers import is_within
 

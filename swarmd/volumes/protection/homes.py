@@ -8,9 +8,9 @@ services is its *owner*, under whose name the data is backed up and mirrored.  M
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
-from swarmd.compose.project.data import find_connected
 from swarmd.dispatcher.control.restart import may_run
 from swarmd.errors import PreconditionError
+from swarmd.lib.connected import find_connected
 from swarmd.model.deployment.project import short_name
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.node import Node

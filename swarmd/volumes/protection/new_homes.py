@@ -10,7 +10,6 @@ a volume.
 import posixpath
 from collections.abc import Iterator, Mapping, Sequence
 
-from swarmd.compose.project.mounts import name_anonymous_volume
 from swarmd.dispatcher.control.restart import may_run
 from swarmd.dispatcher.scheduler.data_steps import advise_accepting, list_returns
 from swarmd.errors import PreconditionError
@@ -24,6 +23,7 @@ from swarmd.model.spec import ModeKind, ServiceSpec
 from swarmd.model.storage.data_labels import old_copy_label
 from swarmd.model.storage.databases import find_database_volumes, list_database_directories
 from swarmd.model.storage.homes import can_share_home, explain_obstacle, list_local_volumes
+from swarmd.model.storage.path_names import name_anonymous_volume
 from swarmd.model.storage.protection import NamedVolume, NewHome, has_own_settings
 from swarmd.model.storage.volumes import SHARED_HOME
 from swarmd.model.storage.written import keeps_anonymous_volume, may_be_bound

@@ -107,3 +107,18 @@ def test_the_standard_library_is_never_refused(installed, monkeypatch):
     with guard_imports():
         overwrite(installed.with_name("new"), installed)
         assert importlib.import_module("upgraded.late").VERSION == 2
+
+
+def test_a_lazy_import_is_refused_too(installed):
+    names = {}
+    with guard_imports():
+        exec("lazy from swarmd.upgraded.late import VERSION", names)  # noqa: S102
+        overwrite(installed.with_name("new"), installed)
+        with pytest.raises(UnavailableError, match="has changed since swarmd started"):
+            eval("VERSION", names)
+
+
+def test_a_manager_does_not_load_the_reader_of_compose_files():
+    code = "import sys, swarmd.daemon.main, swarmd.daemon.manager_code; print(*sys.modules)"
+    loaded = subprocess.check_output([sys.executable, "-c", code], text=True).split()
+    assert {"swarmd.compose", "yaml"}.isdisjoint(loaded)

@@ -16,12 +16,12 @@ from dataclasses import dataclass, field
 from swarmd.cli.commands.front import holders
 from swarmd.cli.commands.swarm_mode._record import NamedVolume, Placement, Shutdown
 from swarmd.client.http import Json
-from swarmd.compose.project.mounts import name_anonymous_volume
 from swarmd.defaults import STOP_GRACE
 from swarmd.importing.listed import find_anonymous_volumes
 from swarmd.model.labels import TASK_ID_LABEL
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.spec import SECOND
+from swarmd.model.storage.path_names import name_anonymous_volume
 from swarmd.model.storage.volumes import REPLICA_SUFFIX, UNNAMED, expand_slot
 from swarmd.model.storage.writers import (
     SIDECAR_LABEL,
