@@ -16,6 +16,7 @@ import subprocess
 import sys
 import tempfile
 from pathlib import Path
+from statistics import median_high
 
 import click
 import yaml
@@ -45,14 +46,15 @@ def milliseconds(
     command: list[str], environment: dict[str, str], rounds: int
 ) -> tuple[float, float]:
     """CPU of a command: the least and the median of several runs."""
-    taken = []
-    for _ in range(rounds):
-        before = resource.getrusage(resource.RUSAGE_CHILDREN)
-        subprocess.run(command, env=environment, check=True, capture_output=True)
-        after = resource.getrusage(resource.RUSAGE_CHILDREN)
-        spent = after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime
-        taken.append(spent * 1e3)
-    return min(taken), sorted(taken)[rounds // 2]
+    taken = [_measure_once(command, environment) for _ in range(rounds)]
+    return min(taken), median_high(taken)
+
+
+def _measure_once(command: list[str], environment: dict[str, str]) -> float:
+    before = resource.getrusage(resource.RUSAGE_CHILDREN)
+    subprocess.run(command, env=environment, check=True, capture_output=True)
+    after = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return (after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime) * 1e3
 
 
 def answers() -> dict[str, Answer]:
@@ -92,17 +94,26 @@ def report(
         ("service create", [*program, "service", "create", "-d", "--no-resolve-image", "nginx"]),
         ("stack deploy", [*program, *deploy]),
     ]
-    _print_table({name: milliseconds(command, environment, rounds) for name, command in rows})
+    _print_table(_measure_in_turns(dict(rows), environment, rounds))
 
 
 def report_help(environment: dict[str, str], program: list[str], rounds: int) -> None:
     """Measure and print a row for the help of every command and group."""
     names = [name for name, _ in walk(click.Context(root, info_name="swarmd")) if name]
-    times = {
-        f"{name} --help": milliseconds([*program, *name.split(), "--help"], environment, rounds)
-        for name in names
-    }
+    commands = {f"{name} --help": [*program, *name.split(), "--help"] for name in names}
+    times = _measure_in_turns(commands, environment, rounds)
     _print_table(dict(sorted(times.items(), key=lambda row: row[1], reverse=True)))
+
+
+def _measure_in_turns(
+    commands: dict[str, list[str]], environment: dict[str, str], rounds: int
+) -> dict[str, tuple[float, float]]:
+    """Run each command once in each round, so that a busy moment slows all of them alike."""
+    taken: dict[str, list[float]] = {name: [] for name in commands}
+    for _ in range(rounds):
+        for name, command in commands.items():
+            taken[name].append(_measure_once(command, environment))
+    return {name: (min(times), median_high(times)) for name, times in taken.items()}
 
 
 def _print_table(times: dict[str, tuple[float, float]]) -> None:
