@@ -127,6 +127,7 @@ def test_every_duration_has_the_same_metavar(contexts):
     ("args", "unneeded"),
     [
         ("--help", ("swarmd.cli.commands", "swarmd.model")),
+        ("up --help", ("swarmd.compose", "swarmd.deploy.planner", "msgspec", "yaml")),
         ("service ls", ("swarmd.cli.help", "swarmd.model.containers.container_options")),
     ],
 )

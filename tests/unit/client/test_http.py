@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from benchmarks.cli_startup import answers
 from swarmd.client.http import ApiError, Client, path, quoted
 from swarmd.errors import InvalidArgumentError, UnavailableError
 from tests.unit.cli.canned import Answer, serving
@@ -66,14 +67,12 @@ def test_a_daemon_that_does_not_answer_is_unavailable(host: str) -> None:
         Client(host).get("/")
 
 
-@pytest.mark.parametrize("args", [["service", "ls"], ["node", "ls"], ["service", "ps", "web"]])
-def test_a_command_imports_nothing_that_is_slow_to_import(tmp_path: Path, args: list[str]) -> None:
-    """A command's start-up is what its user waits for each time."""
+def list_slow_imports(tmp_path: Path, args: list[str]) -> str:
     code = (
         "import sys; from swarmd.cli.main import run; "
         f"run({args!r}); print(*sorted({HEAVY!r} & set(sys.modules)))"
     )
-    with serving(tmp_path, {"GET /services": Answer([]), "GET /nodes": Answer([])}) as canned:
+    with serving(tmp_path, answers()) as canned:
         ran = subprocess.run(
             [sys.executable, "-c", code],
             env={"SWARMD_HOST": canned.host},
@@ -81,13 +80,20 @@ def test_a_command_imports_nothing_that_is_slow_to_import(tmp_path: Path, args: 
             text=True,
             check=True,
         )
-    assert ran.stdout.splitlines()[-1] == ""
+    return ran.stdout.splitlines()[-1]
 
 
-def test_a_deployment_imports_yaml_and_nothing_else_that_is_slow() -> None:
-    code = f"import sys, swarmd.cli.commands.stack.deploy; print(*sorted({HEAVY!r} & set(sys.modules)))"
-    ran = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
-    assert ran.stdout == "yaml\n"
+@pytest.mark.parametrize("args", [["service", "ls"], ["node", "ls"], ["service", "ps", "web"]])
+def test_a_command_imports_nothing_that_is_slow_to_import(tmp_path: Path, args: list[str]) -> None:
+    """A command's start-up is what its user waits for each time."""
+    assert list_slow_imports(tmp_path, args) == ""
+
+
+def test_a_deployment_imports_yaml_and_nothing_else_that_is_slow(tmp_path: Path) -> None:
+    file = tmp_path / "stack.yml"
+    file.write_text("services: {web: {image: nginx}}")
+    args = ["stack", "deploy", "-d", "-c", str(file), "--resolve-image", "never", "shop"]
+    assert list_slow_imports(tmp_path, args) == "yaml"
 
 
 @pytest.mark.parametrize(

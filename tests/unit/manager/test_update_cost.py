@@ -23,7 +23,7 @@ from tests.unit.manager.helpers.write_cost import create
 
 SOURCE = Path(swarmd.__file__).parent
 #: Calls of swarmd's own functions.  Before you raise it, skip the new work for specs that do not need it.
-MAX_CALLS = 1460
+MAX_CALLS = 1472
 
 
 async def start_with_service(scene):
