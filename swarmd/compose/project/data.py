@@ -24,14 +24,12 @@ from swarmd.compose.project.protection import link_protected
 from swarmd.errors import ErrorCode, PreconditionError
 from swarmd.lib.advice import Advice, NextStep, decode_advice, merge_steps, name_administrator
 from swarmd.lib.connected import find_connected
-from swarmd.model.containers.container_options import PARTNER_LABELS
 from swarmd.model.node_names import choose_reference
 from swarmd.model.settings import (
     BACKUP,
     BACKUP_COMMAND,
     STICKY,
     home_label,
-    is_autoscaled,
     is_sticky,
     move_after,
 )
@@ -48,6 +46,7 @@ from swarmd.model.storage.home_choice import (
 )
 from swarmd.model.storage.places import Assumption, Places, assume_places, assume_volumes
 from swarmd.model.storage.protection import Protection
+from swarmd.model.storage.unnamed_volumes import has_replicas, list_partners
 from swarmd.model.storage.volumes import (
     MIRROR,
     REPLICA_SUFFIX,
@@ -348,12 +347,6 @@ def _get_data_path(mount: api.Mount) -> str:
     return "" if mount["Type"] != "bind" or is_system_path(path) else path
 
 
-def has_replicas(spec: api.ServiceSpec) -> bool:
-    """Return whether a service is meant to run several replicas."""
-    replicas = spec["Mode"].get("Replicated", {}).get("Replicas") or 0
-    return replicas > 1 or is_autoscaled(spec["Labels"])
-
-
 def _list_volumes(spec: api.ServiceSpec) -> list[Volume]:
     """Return a spec's volumes.  A per-replica volume gets the name of the first replica's."""
     return [
@@ -419,16 +412,6 @@ def _link_data_mounts(
             stores.append(store)
         links += [(other.service, store.service) for other in overlapping]
     return stores, links
-
-
-def list_partners(spec: api.ServiceSpec, kinds: Collection[str] = PARTNER_LABELS) -> list[str]:
-    """Return the services whose namespaces or volumes the spec's tasks share.
-
-    `kinds` are the container labels from which the names of those services are read.
-    """
-    labels = spec["TaskTemplate"]["ContainerSpec"].get("Labels", {})
-    entries = ",".join(labels.get(label, "") for label in kinds).split(",")
-    return [entry.partition(":")[0] for entry in entries if entry]
 
 
 class _GroupPlacement:

@@ -9,11 +9,12 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from swarmd.compose import api
 from swarmd.compose.data_notes import pins
-from swarmd.compose.project.data import Group, Swarm, has_replicas, list_partners
+from swarmd.compose.project.data import Group, Swarm
 from swarmd.lib.connected import find_connected
 from swarmd.model.containers.container_options import DEVICES, IPC, PID
 from swarmd.model.containers.task_api import is_engine_socket
 from swarmd.model.settings import is_sticky
+from swarmd.model.storage.unnamed_volumes import has_replicas, list_partners
 from swarmd.model.storage.writers import is_within
 
 #: A mount of any path in these folders shows the state of the host.

@@ -9,19 +9,22 @@ The leader keeps its volume once a task has written to it, as for a plain stack.
 """
 
 import posixpath
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import replace
 from typing import NamedTuple
 
 from swarmd.compose import api
 from swarmd.compose.convert import StackSpecs
-from swarmd.compose.project.data import has_replicas, list_partners
 from swarmd.compose.project.mounts import UNNAMED
-from swarmd.model.containers.container_options import VOLUMES_FROM
 from swarmd.model.deployment.project import ADOPTED_LABEL, COMPOSE
 from swarmd.model.names import NAMESPACE_LABEL
-from swarmd.model.settings import CANARY, ONE_SHOT, STICKY
+from swarmd.model.settings import STICKY
 from swarmd.model.storage.path_names import name_anonymous_volume
+from swarmd.model.storage.unnamed_volumes import (
+    explain_obstacle,
+    find_unnamed,
+    is_overlapping_replica,
+)
 from swarmd.model.storage.volumes import REPLICA_SUFFIX, volumes
 
 #: Maps a service's full name to paths in its containers.
@@ -71,13 +74,13 @@ def plan_names(
     warnings = {}
     left_to_leader = {}
     for name, spec in services.items():
-        paths = sorted(_find_unnamed(name, services, declared))
+        paths = sorted(find_unnamed(name, services, declared))
         if not paths or spec["Labels"].get(COMPOSE) != "yes":
             continue
         already_named = (
             find_kept(specs.stack, deployed[name]).keys() & paths if name in deployed else set()
         )
-        obstacle = _explain_obstacle(name, services)
+        obstacle = explain_obstacle(name, services)
         if obstacle and already_named:
             raise specs.declared[f"service {name}"].refusal(
                 f"it would start without its data at {min(already_named)}, because {obstacle}: undo that. "
@@ -97,20 +100,6 @@ def plan_names(
     return Naming(paths_to_name, warnings, left_to_leader)
 
 
-def list_lost_paths(
-    name: str, services: Mapping[str, api.ServiceSpec], declared: Paths, former: Collection[str]
-) -> list[str]:
-    """Return the paths where a service would lose data if it got a new image without `plan_names`.
-
-    `former` are the `VOLUME` paths of its former image.  If the service cannot keep its volumes
-    anyway, these paths are left out, because `plan_names` has already warned of them.
-    """
-    paths = _find_unnamed(name, services, declared)
-    if _explain_obstacle(name, services) or services[name]["Labels"].get(ONE_SHOT) == "yes":
-        paths = paths.intersection(declared[name]).difference(former)
-    return sorted(paths)
-
-
 def add_mounts(specs: StackSpecs, kept: Paths) -> StackSpecs:
     """Return the specs with a named volume at each `kept` path.
 
@@ -119,7 +108,11 @@ def add_mounts(specs: StackSpecs, kept: Paths) -> StackSpecs:
     services = dict(specs.services)
     for name in services.keys() & kept.keys():
         spec = services[name]
-        mounts = [mount for mount in _get_mounts(spec) if _get_path(mount) not in kept[name]]
+        mounts = [
+            mount
+            for mount in spec["TaskTemplate"]["ContainerSpec"].get("Mounts", ())
+            if posixpath.normpath(mount["Target"]) not in kept[name]
+        ]
         mounts += [
             {
                 "Type": "volume",
@@ -146,91 +139,3 @@ def label_adopted(specs: StackSpecs, adopted: Paths) -> StackSpecs:
         if paths := ":".join(sorted(adopted.get(name, ()))):
             services[name] = {**spec, "Labels": {**spec["Labels"], ADOPTED_LABEL: paths}}
     return replace(specs, services=services)
-
-
-def list_mounted_paths(spec: api.ServiceSpec) -> set[str]:
-    """Return the paths at which the spec has a mount of any kind."""
-    return set(map(_get_path, _get_mounts(spec)))
-
-
-def _get_mounts(spec: api.ServiceSpec) -> list[api.Mount]:
-    return list(spec["TaskTemplate"]["ContainerSpec"].get("Mounts", ()))
-
-
-def _get_path(mount: api.Mount) -> str:
-    return posixpath.normpath(mount["Target"])
-
-
-def _find_unnamed(name: str, services: Mapping[str, api.ServiceSpec], declared: Paths) -> set[str]:
-    """Return the paths at which a service would get anonymous volumes.
-
-    Only a mount at the very same path replaces an image's volume.  A mount above it does not.
-    """
-    spec = services[name]
-    container = spec["TaskTemplate"]["ContainerSpec"]
-    files = container.get("Configs", []) + container.get("Secrets", [])
-    covered = {file.get("File", {}).get("Name") for file in files}
-    covered.update(list_mounted_paths(spec))
-    for lender in _list_volumes_from_sources(name, services):
-        covered.update(declared.get(lender, ()), list_mounted_paths(services[lender]))
-    anonymous = (volume for volume in volumes(spec) if volume.is_writable and not volume.name)
-    anonymous_paths = {posixpath.normpath(volume.target) for volume in anonymous}
-    return anonymous_paths | (set(declared.get(name, ())) - covered)
-
-
-def _list_volumes_from_sources(name: str, services: Mapping[str, api.ServiceSpec]) -> Iterator[str]:
-    """Yield the services whose volumes a service gets by `volumes_from`, directly or not."""
-    reached = [name]
-    for borrower in reached:
-        for lender in list_partners(services[borrower], [VOLUMES_FROM]):
-            if lender in services and lender not in reached:
-                reached.append(lender)
-                yield lender
-
-
-def _explain_obstacle(name: str, services: Mapping[str, api.ServiceSpec]) -> str:
-    """Return why a service's task cannot hand a volume to its successor, or "" if it can."""
-    if obstacle := _explain_own_obstacle(services[name]):
-        return f"it {obstacle}"
-    # Partners are services that share namespaces or volumes.  Find all that are linked to this one.
-    pairs = [
-        {key, other}
-        for key, partner_spec in services.items()
-        for other in list_partners(partner_spec)
-    ]
-    linked = {name}
-    while newly_linked := set[str]().union(*(pair for pair in pairs if pair & linked)) - linked:
-        linked |= newly_linked
-    # The linked services must run on the same node, which only a shared home can guarantee.
-    for other in sorted((linked - {name}) & services.keys()):
-        partner_spec = services[other]
-        own_spec = services[name]
-        has_same_mode = partner_spec["Mode"].keys() == own_spec["Mode"].keys()
-        if (
-            _explain_own_obstacle(partner_spec)
-            or has_replicas(partner_spec)
-            or has_replicas(own_spec)
-            or not has_same_mode
-        ):
-            return f"it cannot be tied to one node with its partner {other}"
-    return ""
-
-
-def is_overlapping_replica(spec: api.ServiceSpec) -> bool:
-    """Return whether only `start-first` or a canary keeps a single replica's volumes unnamed."""
-    is_single = "Replicated" in spec["Mode"] and not has_replicas(spec)
-    is_free = spec["Labels"].get(STICKY) == "no"
-    return is_single and bool(_explain_own_obstacle(spec)) and not (is_free or list_partners(spec))
-
-
-def _explain_own_obstacle(spec: api.ServiceSpec) -> str:
-    orders = [
-        config.get("Order")
-        for config in (spec.get("UpdateConfig"), spec.get("RollbackConfig"))
-        if config
-    ]
-    if spec["Mode"].keys().isdisjoint(("Replicated", "Global")):
-        return "is a job"
-    if "start-first" in orders:
-        return "has the order start-first"
-    return "has a canary" if spec["Labels"].get(CANARY) else ""

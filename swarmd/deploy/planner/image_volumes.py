@@ -23,8 +23,6 @@ from swarmd.compose.project.image_volumes import (
     Paths,
     add_mounts,
     find_kept,
-    is_overlapping_replica,
-    list_mounted_paths,
     make_source,
     plan_names,
 )
@@ -42,6 +40,7 @@ from swarmd.model.settings import is_sticky
 from swarmd.model.storage.moved_volumes import FormerVolume, decide_fates
 from swarmd.model.storage.operation import INCOMING_INFIX, KEPT_SUFFIX
 from swarmd.model.storage.undeclared import UNDECLARED_DATA, has_undeclared_data
+from swarmd.model.storage.unnamed_volumes import is_overlapping_replica, list_mounted_paths
 from swarmd.model.storage.volumes import (
     SHARED_HOME,
     TWO_WRITERS,

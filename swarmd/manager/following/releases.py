@@ -13,8 +13,6 @@ import msgspec
 from msgspec.structs import replace
 
 from swarmd.api.writes import service as decide_service
-from swarmd.compose import api
-from swarmd.compose.project.image_volumes import list_lost_paths
 from swarmd.errors import PreconditionError
 from swarmd.manager.following.checks import expand_tag
 from swarmd.manager.following.manifests import Comparison
@@ -25,6 +23,8 @@ from swarmd.model.scheduling.dependencies import Condition, dependencies
 from swarmd.model.scheduling.schedule import is_scheduled
 from swarmd.model.service import Following, Service
 from swarmd.model.settings import FOLLOW_IMAGE, is_one_off, updates_image, value
+from swarmd.model.storage.unnamed_volumes import list_lost_paths
+from swarmd.model.storage.volumes import Spec
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change
 from swarmd.store.view import View
@@ -141,7 +141,7 @@ class Release:
         which only `up` has.
         """
         view = self._view
-        specs = dict[str, api.ServiceSpec]()
+        specs = dict[str, Spec]()
         declared = {other.name: results[other.id].volumes for other in self.members}
         for member in self.members:
             name = member.name

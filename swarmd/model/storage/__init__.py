@@ -54,6 +54,7 @@ Compose projects:
 
     folders        the volumes of a project's folders, and how to recognise a database's files
     path_names     encodes paths in the names of volumes and uploaded files
+    unnamed_volumes  where services get anonymous volumes, and whether names can keep them
     merge          the three-way merge of a project's folder into its volume
     take_over      the messages of a take-over from Docker Compose
     handover       the leader's record of a take-over, or of a hand-back to Compose

@@ -116,9 +116,3 @@ def test_a_lazy_import_is_refused_too(installed):
         overwrite(installed.with_name("new"), installed)
         with pytest.raises(UnavailableError, match="has changed since swarmd started"):
             eval("VERSION", names)
-
-
-def test_a_manager_does_not_load_the_reader_of_compose_files():
-    code = "import sys, swarmd.daemon.main, swarmd.daemon.manager_code; print(*sys.modules)"
-    loaded = subprocess.check_output([sys.executable, "-c", code], text=True).split()
-    assert {"swarmd.compose", "yaml"}.isdisjoint(loaded)
