@@ -20,6 +20,7 @@ RUNS = {
     ),
     "limits": ("--rows=1", "import, # services #"),
     "lists": ("--services=20", "then 2 # # 20 # #"),
+    "loaded_code": ("--rows=1", "a manager #"),
     "log_search": ("--mib=1 --rounds=1", "POST: # lines in # s"),
     "plan_speed": ("--nodes=5 --tasks=1", "50 services of 1 # # #"),
     "plane_speed": ("--nodes=6 --services=5 --tasks=20", "goes down # # #"),
