@@ -8,7 +8,7 @@ unless it is external.  The data is taken byte for byte, and never appears in a 
 import base64
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Literal, TypeAlias, cast
+from typing import Literal, cast
 
 from swarmd.compose import api, model
 from swarmd.compose.containers import given
@@ -18,11 +18,12 @@ from swarmd.compose.reading.document import Json, Place
 from swarmd.errors import InvalidArgumentError
 from swarmd.model.limits import payload_problem
 from swarmd.model.names import NAMESPACE_LABEL, payload_name_problem
+lazy from swarmd.wire.templates import TemplateError, check_payload
 
-Kind: TypeAlias = Literal["secret", "config"]
-Section: TypeAlias = Literal["secrets", "configs"]
+type Kind = Literal["secret", "config"]
+type Section = Literal["secrets", "configs"]
 #: Takes a path and a kind, and returns the file's bytes.  Raises InvalidArgumentError.
-ReadData: TypeAlias = Callable[[str, str], bytes]
+type ReadData = Callable[[str, str], bytes]
 
 SECTIONS: Mapping[Kind, Section] = {"secret": "secrets", "config": "configs"}
 
@@ -169,9 +170,6 @@ class _Source:
         """Read the data.  Raises ComposeError if it is missing, too large, or an invalid template."""
         data = self._read()
         if self.entry.get("template_driver"):
-            # Import only when needed: this import would take a quarter of a deployment's time.
-            from swarmd.wire.templates import TemplateError, check_payload  # noqa: PLC0415
-
             try:
                 check_payload(data, is_secret=self.kind == "secret")
             except TemplateError as error:

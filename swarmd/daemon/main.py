@@ -12,7 +12,6 @@ import os
 import platform
 import resource
 import signal
-import sys
 from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
@@ -92,6 +91,7 @@ from swarmd.routes.acme import AcmeClient
 from swarmd.routes.haproxy.process import HAProxy
 from swarmd.volumes.restic import Restic
 from swarmd.volumes.volume_files import HostVolumeFiles
+lazy from swarmd.daemon.metrics_server import exporting
 
 log = logging.getLogger(__name__)
 
@@ -368,8 +368,6 @@ async def _serve(
         stack.callback(node_logs.close)
         stack.push_async_callback(remote_containers.close)
         if config.metrics_addr:
-            from swarmd.daemon.metrics_server import exporting  # noqa: PLC0415 - off by default
-
             await stack.enter_async_context(exporting(daemon, config.metrics_addr))
         # The node touches its files and the machine only when all sockets are bound.
         async with server:
@@ -381,8 +379,6 @@ async def _serve(
                 )
             )
             calm_collector()
-            # On a disk that is almost full, Python 3.11 leaves truncated bytecode behind.
-            sys.dont_write_bytecode = True
             systemd.tell("READY=1")  # A unit with `Type=notify` waits for this.
             log.info("serving", extra={"hosts": ",".join(config.hosts), "engine": config.engine})
             await stop.wait()

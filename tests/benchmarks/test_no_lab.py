@@ -11,7 +11,7 @@ from tests.unit.dispatcher.cluster import Cluster
 
 RUNS = {
     "app_search": ("--templates=3 --rounds=1", "cached # #"),
-    "cli_startup": ("--rounds=1", "stack deploy # #"),
+    "cli_startup": ("--rounds=1 --help-rounds=1", "stack deploy # #"),
     "control_speed": ("--nodes=5 --services=3 --tasks=4", "a node dies with its tasks # # # #"),
     "largest": ("--nodes=10 --services=2 --tasks=5", "ten tasks were replaced # # #"),
     "largest_swarm": (
@@ -20,6 +20,7 @@ RUNS = {
     ),
     "limits": ("--rows=1", "import, # services #"),
     "lists": ("--services=20", "then 2 # # 20 # #"),
+    "loaded_code": ("--rows=1", "a manager #"),
     "log_search": ("--mib=1 --rounds=1", "POST: # lines in # s"),
     "plan_speed": ("--nodes=5 --tasks=1", "50 services of 1 # # #"),
     "plane_speed": ("--nodes=6 --services=5 --tasks=20", "goes down # # #"),

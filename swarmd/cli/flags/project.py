@@ -1,10 +1,12 @@
 """The flags that name a project: before the verb as in `swarmd -f prod.yaml logs -f`, or after it."""
 
 from collections.abc import Callable, Mapping
+from typing import Any
 
 import click
 
-from swarmd.cli.command import Function, UsageError
+from swarmd.cli.command import UsageError
+lazy from swarmd.cli.commands.daily.config import print_project
 
 _VERBS = (
     "up",
@@ -36,10 +38,10 @@ _CONFIG_OPTIONS = (
 )
 
 
-def project_flags(*, with_profile: bool = True) -> Callable[[Function], Function]:
+def project_flags[F: Callable[..., Any]](*, with_profile: bool = True) -> Callable[[F], F]:
     """Return a decorator for a command that takes these flags after its verb."""
 
-    def decorate(function: Function) -> Function:
+    def decorate(function: F) -> F:
         for names, many, text in reversed(_FLAGS):
             if with_profile or "--profile" not in names:
                 function = click.option(*names, multiple=many, help=text)(function)
@@ -61,8 +63,6 @@ def add_config_verb(group: click.Group) -> None:
 @click.pass_context
 def _start_config(ctx: click.Context, /, *, quiet: bool, services: bool) -> None:
     if ctx.invoked_subcommand is None:
-        from swarmd.cli.commands.daily.config import print_project  # noqa: PLC0415 - it is slow
-
         print_project(ctx, is_quiet=quiet, lists_services=services)
     elif quiet or services or ctx.obj.project_flags:
         raise UsageError(f"leave out the project's flags before {ctx.invoked_subcommand}", 125)

@@ -5,12 +5,12 @@ Each list command builds rows that map column names to values, and names each co
 """
 
 from collections.abc import Mapping, Sequence
-from types import MappingProxyType
 
 from swarmd.cli.format.cells import LabelsCell as LabelsCell  # noqa: PLC0414  re-exported
 from swarmd.cli.format.cells import Row as Row  # noqa: PLC0414  re-exported
 from swarmd.cli.format.tables import json_text
 from swarmd.errors import InvalidArgumentError
+lazy from swarmd.cli.format.rows import rendered
 
 _ESCAPES = {r"\t": "\t", r"\n": "\n"}
 
@@ -22,7 +22,7 @@ def listed(
     format_: str,
     default: str,
     is_quiet: bool,
-    raw: Mapping[str, str] = MappingProxyType({}),
+    raw: Mapping[str, str] = frozendict(),
 ) -> str:
     """Format the rows of a list.
 
@@ -45,9 +45,6 @@ def listed(
     source = format_.removeprefix("table").strip(" ")
     for escape, char in _ESCAPES.items():
         source = source.replace(escape, char)
-    # This is imported late, so that commands that print no list start faster.
-    from swarmd.cli.format.rows import rendered  # noqa: PLC0415
-
     return rendered(rows, headings, source, is_table=format_.startswith("table"))
 
 

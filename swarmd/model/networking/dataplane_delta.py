@@ -17,9 +17,10 @@ from bisect import bisect_left
 from collections.abc import Iterator
 from functools import cache
 from hashlib import blake2b
-from typing import Generic, TypeAlias, TypeVar, assert_never
+from typing import assert_never
 
 import msgspec
+lazy from msgspec import inspect
 
 from swarmd.defaults import VXLAN_PORT
 from swarmd.model.base import Record
@@ -38,9 +39,6 @@ from swarmd.model.networking.dataplane import (
 from swarmd.model.networking.dataplane_diff import Revised
 from swarmd.model.networking.encryption import Encryption
 from swarmd.ports import Timestamp
-
-K = TypeVar("K", bound=tuple[object, ...] | str)
-V = TypeVar("V")
 
 
 class NodePart(Record, frozen=True, kw_only=True, tag="n", gc=False):
@@ -93,7 +91,7 @@ class BackendPart(Record, frozen=True, kw_only=True, tag="b", gc=False):
     backend: Backend | None = None
 
 
-Part: TypeAlias = NodePart | NetworkPart | EndpointPart | ServicePart | BackendPart
+type Part = NodePart | NetworkPart | EndpointPart | ServicePart | BackendPart
 
 
 class PlaneChange(Record, frozen=True, kw_only=True):
@@ -168,8 +166,6 @@ def digest_of(part: Part | msgspec.Raw) -> int:
 @cache
 def form() -> int:
     """Return a hash of the parts' schema, which differs between versions with other fields."""
-    from msgspec import inspect  # noqa: PLC0415 - only needed to compare planes
-
     # Leave out the modules of the classes, because classes may move.
     fields = re.sub(r"swarmd[.\w]*\.", "", repr(inspect.type_info(Part))).encode()
     return int.from_bytes(blake2b(fields, digest_size=4).digest(), "big")
@@ -198,7 +194,7 @@ class _Digest:
         return sum(self._sums.values()) % DIGESTS
 
 
-class _SortedMap(Generic[K, V]):
+class _SortedMap[K: tuple[object, ...] | str, V]:
     """A map that gives its values as a tuple sorted by key, rebuilt only after a change."""
 
     def __init__(self) -> None:

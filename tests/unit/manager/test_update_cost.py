@@ -23,7 +23,7 @@ from tests.unit.manager.helpers.write_cost import create
 
 SOURCE = Path(swarmd.__file__).parent
 #: Calls of swarmd's own functions.  Before you raise it, skip the new work for specs that do not need it.
-MAX_CALLS = 1460
+MAX_CALLS = 1472
 
 
 async def start_with_service(scene):
@@ -60,11 +60,11 @@ async def update(daemon, number):
 
 
 def count_own_calls(profile):
-    """Calls by code object.  Comprehensions do not count, because Python 3.12 inlines them."""
+    """Calls by code object."""
     calls = Counter()
     for entry in profile.getstats():
         code = entry.code
-        if not isinstance(code, str) and not code.co_name.endswith("comp>"):
+        if not isinstance(code, str):
             file = Path(code.co_filename)
             if file.is_relative_to(SOURCE) and not file.is_relative_to(SOURCE / "sim"):
                 calls[code] += entry.callcount

@@ -12,8 +12,8 @@ from swarmd.cli.command import SeveralError
 from swarmd.cli.commands.hosts import remote
 from swarmd.cli.commands.hosts.facts import Facts, Package
 from swarmd.errors import InvalidArgumentError, SwarmError
-from swarmd.packager import build, deb
-from swarmd.packager.sources import ARCHITECTURES
+lazy from swarmd.packager import build, deb
+lazy from swarmd.packager.sources import ARCHITECTURES
 
 HELP = "swarmd's .deb on this machine, one for each architecture (default: this command's version)"
 #: Each script below begins with this.  /tmp may be in memory.

@@ -9,13 +9,10 @@ import click
 from swarmd.cli.command import Session, command, given_names, switch
 from swarmd.cli.commands.service.flags import add_create_flags, add_update_flags
 from swarmd.cli.commands.service.manage import post_update, show_warnings
-from swarmd.cli.commands.service.spec import create_spec
-from swarmd.cli.commands.service.update import is_other_flag_given, list_port_warnings, updated_spec
 from swarmd.cli.flags.parse import env_file
 from swarmd.cli.format.tables import Json
 from swarmd.cli.plan.dry_run import plannable
 from swarmd.cli.registry import auth_header
-from swarmd.cli.wait import wait_on_service
 from swarmd.client.digests import Digests, tagged
 from swarmd.client.files import text
 from swarmd.client.http import ApiError, Client, path
@@ -24,6 +21,15 @@ from swarmd.client.services import is_scheduled
 from swarmd.errors import InvalidArgumentError
 from swarmd.model.names import BUILT, NAMESPACE_LABEL
 from swarmd.model.settings import FOLLOW_IMAGE, updates_image
+lazy from swarmd.cli.commands.service.spec import create_spec
+lazy from swarmd.cli.commands.service.update import (
+    is_other_flag_given,
+    list_port_warnings,
+    updated_spec,
+)
+lazy from swarmd.cli.commands.stack.history import check_built
+lazy from swarmd.cli.wait import wait_on_service
+lazy from swarmd.compose.networks import creation_of
 
 
 @plannable
@@ -138,8 +144,6 @@ def _roll_back(client: Client, service: Json) -> Json:
     restored: Json = service.get("PreviousSpec") or {}
     image = restored.get("TaskTemplate", {}).get("ContainerSpec", {}).get("Image", "")
     if image.startswith(BUILT) and (stack := restored.get("Labels", {}).get(NAMESPACE_LABEL)):
-        from swarmd.cli.commands.stack.history import check_built  # noqa: PLC0415 - slow to import
-
         check_built(client, stack, image)
     show_warnings(post_update(client, service, service["Spec"], query), "")
     return restored
@@ -178,8 +182,6 @@ def _fetch_network_id(client: Client, name: str) -> str:
 
 
 def _missing_network(client: Client, name: str, error: ApiError) -> InvalidArgumentError:
-    from swarmd.compose.networks import creation_of  # noqa: PLC0415 - for this error alone
-
     advice = "Create it first"
     if client.find(path("networks", name)):
         advice = (

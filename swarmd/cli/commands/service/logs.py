@@ -8,13 +8,14 @@ covers the logs that nodes have kept of ended tasks.
 
 import re
 import sys
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any
+lazy from urllib.parse import unquote_plus
 
 import click
 
-from swarmd.cli.command import Function, Session, command, switch
+from swarmd.cli.command import Session, command, switch
 from swarmd.cli.commands.stack.manage import valid_name
 from swarmd.cli.flags import parse
 from swarmd.cli.format.tables import Json, short_id
@@ -78,7 +79,7 @@ _FLAGS = (
 )
 
 
-def _with_flags(function: Function) -> Function:
+def _with_flags[F: Callable[..., Any]](function: F) -> F:
     for flag in reversed(_FLAGS):
         function = flag(function)
     return function
@@ -381,8 +382,6 @@ def shown(line: bytes, style: Style, origins: _Origins) -> tuple[bytes, bytes]:
 
 def parsed_details(text: str) -> dict[str, str]:
     """Parse `a=b,c=d`, where keys and values are query-escaped."""
-    from urllib.parse import unquote_plus  # noqa: PLC0415 - only logs need it
-
     pairs = (part.partition("=") for part in text.split(",") if part)
     return {unquote_plus(key): unquote_plus(value) for key, _, value in pairs}
 

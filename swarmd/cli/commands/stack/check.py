@@ -1,18 +1,19 @@
 """`swarmd stack check`: reports how each key of stack files is handled; needs no swarm."""
 
 from collections.abc import Sequence
-from dataclasses import replace
+lazy from dataclasses import replace
 
 import click
 
-from swarmd import compose
 from swarmd.cli.command import Session, command, repeated
-from swarmd.cli.commands.stack.files import load
 from swarmd.client.files import payload_data
-from swarmd.compose.check import checked
-from swarmd.compose.data_notes import placement_notes, writer_notes
-from swarmd.compose.unstartable import check_startable
 from swarmd.lib.printable import in_lines
+lazy from swarmd import compose
+lazy from swarmd.api.writes.rehearsal import rehearse
+lazy from swarmd.cli.commands.stack.files import load
+lazy from swarmd.compose.check import checked
+lazy from swarmd.compose.data_notes import placement_notes, writer_notes
+lazy from swarmd.compose.unstartable import check_startable
 
 #: The stack's name during a check.  Any name will do, because nothing is deployed.
 _STACK = "stack"
@@ -25,8 +26,6 @@ def check(
     session: Session, args: list[str], *, compose_file: Sequence[str], profile: Sequence[str]
 ) -> None:
     """Say of each key whether it is taken, moved or left out, and why."""
-    from swarmd.api.writes.rehearsal import rehearse  # noqa: PLC0415 - slow to import
-
     del session
     loaded = load([*compose_file, *args], profile)
     specs = compose.specs(loaded, _STACK, read_data=payload_data)  # refuses what `deploy` would

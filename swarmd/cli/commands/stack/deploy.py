@@ -1,14 +1,12 @@
 """`swarmd stack deploy` and `plan`: their flags and output.  The steps are in `swarmd.deploy`."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
-from swarmd import compose
 from swarmd.cli.command import (
-    Function,
     Parsed,
     Session,
     command,
@@ -16,30 +14,31 @@ from swarmd.cli.command import (
     repeated,
     switch,
 )
-from swarmd.cli.commands.stack.files import find_pin, folder_of, load_with_files
 from swarmd.cli.commands.stack.manage import valid_name
 from swarmd.cli.commands.stack.messages import PRINTED
-from swarmd.cli.commands.stack.wait import wait_for
 from swarmd.cli.flags.parse import positive_duration
 from swarmd.cli.plan.dry_run import show_values_flag
 from swarmd.cli.registry import auth_header
 from swarmd.client.files import payload_data
 from swarmd.client.http import Client, Json
 from swarmd.client.planned import PlannedClient
-from swarmd.deploy.commit import Commit
 from swarmd.deploy.messages import Messages, record_warnings
-from swarmd.deploy.revision import DeploymentClient, apply_plan, has_progress, terms_of
-from swarmd.deploy.steps import Options, deploy_stack, prepare, rehearse, send
 from swarmd.errors import InvalidArgumentError, PreconditionError
-
-if TYPE_CHECKING:
-    from swarmd.deploy.ship.copies import PendingCopies
+lazy from swarmd import compose
+lazy from swarmd.cli.commands.stack.files import find_pin, folder_of, load_with_files
+lazy from swarmd.cli.commands.stack.wait import wait_for
+lazy from swarmd.cli.plan.run import record, show
+lazy from swarmd.deploy.commit import Commit
+lazy from swarmd.deploy.revision import DeploymentClient, apply_plan, has_progress, terms_of
+lazy from swarmd.deploy.ship import build_and_ship
+lazy from swarmd.deploy.ship.copies import PendingCopies
+lazy from swarmd.deploy.steps import Options, deploy_stack, prepare, rehearse, send
 
 #: The only flags that may be given together with `--plan`.
 _WITH_A_PLAN = {"plan", "detach", "quiet", "atomic", "timeout", "message"}
 
 
-def _add_flags(function: Function) -> Function:
+def _add_flags[F: Callable[..., Any]](function: F) -> F:
     """Add the flags that decide what is deployed, which `deploy` and `plan` share."""
     for add in (
         click.option(
@@ -95,8 +94,6 @@ def deploy(ctx: click.Context, session: Session, args: list[str], /, **flags: An
     copies = None
     if loaded is not None:
         if flags["build"]:
-            from swarmd.deploy.ship.copies import PendingCopies  # noqa: PLC0415 - slow to import
-
             copies = PendingCopies(client, stack)
         loaded = _build(client, stack, loaded, flags, PRINTED, copies=copies)
         messages = record_warnings(PRINTED, warnings.append)
@@ -129,8 +126,6 @@ def plan(session: Session, args: list[str], **flags: Any) -> int:
     The cluster keeps the plan for an hour, for `stack deploy --plan`.
     The exit status is 0 if nothing would change, 2 if something would, 1 for an error.
     """
-    from swarmd.cli.plan.run import record, show  # noqa: PLC0415 - deploying needs none of it
-
     stack = valid_name(args[0])
     detached_flags = {**flags, "detach": True}
     loaded, files = _load(session, flags)
@@ -168,8 +163,6 @@ def _build(
 ) -> compose.Loaded:
     """With --build, build and ship the images, and return the stack that uses them."""
     if flags["build"]:
-        from swarmd.deploy.ship import build_and_ship  # noqa: PLC0415 - slow to import
-
         folder = folder_of(flags["compose_file"])
         is_quiet = flags.get("quiet", False)
         loaded = build_and_ship(

@@ -10,29 +10,33 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import click
-import msgspec
+lazy import msgspec
 
 from swarmd.cli.command import Session, SeveralError, command, switch
-from swarmd.cli.commands.hosts import remote
-from swarmd.cli.commands.hosts.remote import run_on_each
-from swarmd.cli.commands.swarm_mode import _addressing, _docker, _swarmd
-from swarmd.cli.commands.swarm_mode._back_plan import BackPlan, check_host, check_nodes, plan_back
-from swarmd.cli.commands.swarm_mode._engines import connect_engine, read_host
-from swarmd.cli.commands.swarm_mode._record import FILE, Record, Stage, parse_record
-from swarmd.cli.commands.swarm_mode._site import (
+from swarmd.client import named_swarms, remembered
+from swarmd.client.operations import OPERATIONS
+from swarmd.client.polling import retry
+from swarmd.defaults import API_HOST
+from swarmd.errors import PreconditionError, SwarmError, UnavailableError
+from swarmd.model.storage.operation import Action
+lazy from swarmd.cli.commands.hosts import remote
+lazy from swarmd.cli.commands.swarm_mode import _addressing, _docker, _swarmd
+lazy from swarmd.cli.commands.swarm_mode._back_plan import (
+    BackPlan,
+    check_host,
+    check_nodes,
+    plan_back,
+)
+lazy from swarmd.cli.commands.swarm_mode._engines import connect_engine, read_host
+lazy from swarmd.cli.commands.swarm_mode._record import FILE, Record, Stage, parse_record
+lazy from swarmd.cli.commands.swarm_mode._site import (
     Site,
     ask_for_key,
     confirm,
     read_newest_record,
     wait,
 )
-from swarmd.client import named_swarms, remembered
-from swarmd.client.docker_swarm import read_objects
-from swarmd.client.operations import OPERATIONS
-from swarmd.client.polling import retry
-from swarmd.defaults import API_HOST
-from swarmd.errors import PreconditionError, SwarmError, UnavailableError
-from swarmd.model.storage.operation import Action
+lazy from swarmd.client.docker_swarm import read_objects
 
 #: These operations change no volume, so the hand-back may end them.
 _HARMLESS_ACTIONS = (Action.BACKUP, Action.PRUNE)
@@ -118,7 +122,7 @@ def _plan(site: Site) -> BackPlan:
     remote.refuse(list(check_nodes(record, lists["nodes"])))
     present_ids = {node["ID"] for node in lists["nodes"]}
     nodes = [node for node in record.nodes if node.id in present_ids]
-    hosts = run_on_each(read_host, [node.login for node in nodes])
+    hosts = remote.run_on_each(read_host, [node.login for node in nodes])
     problems = [
         text for node, host in zip(nodes, hosts, strict=True) for text in check_host(node, host)
     ]
