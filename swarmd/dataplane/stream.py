@@ -17,6 +17,7 @@ from typing import Protocol
 from swarmd.errors import SwarmError
 from swarmd.lib.backoff import Backoff
 from swarmd.lib.repairs import Repairs
+from swarmd.lib.turns import in_turns
 from swarmd.model.networking.dataplane import DataPlane
 from swarmd.model.networking.dataplane_delta import (
     Part,
@@ -38,8 +39,6 @@ AGAIN_S = 0.3
 ANEW_S = 5.0
 #: The longest pause of that back-off.
 ANEW_MOST_S = 300.0
-#: The number of parts that are hashed before other tasks get a turn on the event loop.
-_PARTS_PER_BATCH = 1000
 
 
 class Streams(Protocol):
@@ -159,9 +158,7 @@ def _has_wrong_digest(mirror: PlaneMirror) -> bool:
 async def _compute_shards(mirror: PlaneMirror) -> Mapping[int, Sequence[Part]]:
     """Group the mirror's parts into shards, and return each shard's parts by its checksum."""
     shards: Shards[Part] = Shards()
-    for number, part in enumerate(mirror.parts(), 1):
+    async for part in in_turns(mirror.parts()):
         network_id = place_of(part)
         shards.add(network_id, digest_of(part), part)
-        if number % _PARTS_PER_BATCH == 0:
-            await asyncio.sleep(0)
     return dict(shards)

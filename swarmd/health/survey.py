@@ -12,6 +12,7 @@ from swarmd.health.find import Found, examine, find, relate_findings
 from swarmd.health.problem import Facts, Finding
 from swarmd.health.writer_faults import CollectWriters
 from swarmd.health.writers import list_checkable_nodes, list_guarded_tasks
+from swarmd.lib.turns import TURN_S
 from swarmd.model.ids import NodeID
 from swarmd.ports import Crypto, DiskSpace, Seconds
 from swarmd.ports.engine import Writer
@@ -24,8 +25,6 @@ from swarmd.usage.collector import CollectUsage
 MEASURE_S: Seconds = 30.0
 #: The nodes' lists of writers are cached for this long.
 _WRITERS_MAX_AGE_S: Seconds = 5.0
-#: A search pauses when it has held the event loop for this long.
-_TURN_S: Seconds = 0.005
 
 
 class Survey:
@@ -115,7 +114,7 @@ class Survey:
         began = clock()
         for step in examine(view, facts, self._crypto, now):
             examined.append(step)
-            if (turn_s := clock() - began) >= _TURN_S:
+            if (turn_s := clock() - began) >= TURN_S:
                 cost_s += turn_s
                 await asyncio.sleep(0)
                 began = clock()

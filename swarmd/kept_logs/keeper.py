@@ -22,6 +22,7 @@ from swarmd.kept_logs import lines
 from swarmd.kept_logs.parts import PART_BYTES, Part, lacking_bytes, oldest_kept, part_named, to_drop
 from swarmd.kept_logs.query import Origin, origin_of
 from swarmd.lib.bell import Bell
+from swarmd.lib.turns import in_turns
 from swarmd.model.cluster import HOUR
 from swarmd.model.ids import ClusterID, TaskID
 from swarmd.ports import DiskSpace, Seconds
@@ -179,13 +180,11 @@ class Keeper:
                 files = self._ports.log_files
                 parts: dict[TaskID, dict[int, Part]] = {}
                 foreign = []
-                for count, (name, size) in enumerate((await files.list()).items()):
+                async for name, size in in_turns((await files.list()).items()):
                     if (part := part_named(name, size)) and part.cluster_id != self._cluster_id:
                         foreign.append(name)
                     elif part:
                         parts.setdefault(part.origin.task_id, {})[part.number] = part
-                    if count % 1_000 == 0:
-                        await asyncio.sleep(0)
                 await files.delete(foreign)
                 self._parts = parts
             return self._parts

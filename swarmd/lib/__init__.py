@@ -6,7 +6,7 @@ tasks        supervision: the one place that restarts a failed loop
 backoff      exponential back-off
 bell         wakes one waiting loop, or all waiting tasks
 timeouts     timeouts of equal length that share one timer
-turns        spreads the work of many tasks over turns of the event loop
+turns        spreads work over turns of the event loop
 settled      lets callers wait until a loop has applied their change
 decoding     the exceptions that malformed input raises
 reading      reads a body that arrives in chunks

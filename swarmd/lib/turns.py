@@ -1,11 +1,26 @@
-"""Spreads the work of many tasks over turns of the event loop.
+"""Spreads work over turns of the event loop, because a long turn delays the heartbeats.
 
-`asyncio.sleep(0)` bounds only one task's share of a turn.  Hundreds of tasks that each take a short
-step still make one long turn, which delays the heartbeats.
+`in_turns` bounds one task's share of a turn.  Hundreds of tasks that each take a short step still
+make one long turn, so they share a `TurnBudget`.
 """
 
 import asyncio
 from collections import deque
+from collections.abc import AsyncIterator, Iterable
+
+#: How long one loop may compute before the others get their turn.
+TURN_S = 0.005
+
+
+async def in_turns[T](items: Iterable[T]) -> AsyncIterator[T]:
+    """Yield the items, and let other tasks run whenever making and using them has taken `TURN_S`."""
+    clock = asyncio.get_running_loop().time
+    end = clock() + TURN_S
+    for item in items:
+        yield item
+        if clock() >= end:
+            await asyncio.sleep(0)
+            end = clock() + TURN_S
 
 
 class TurnBudget:

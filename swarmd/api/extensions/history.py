@@ -24,6 +24,7 @@ from swarmd.explain.hiding import hide_quoted_values
 from swarmd.explain.history import EventQuery, Objects, rewind, search
 from swarmd.explain.runs import beginnings, runs
 from swarmd.explain.timeline import find_deployments, find_past_tasks
+from swarmd.lib.turns import in_turns
 from swarmd.model.cluster import HOUR
 from swarmd.model.history import (
     Event,
@@ -54,10 +55,6 @@ _MAX_RUN_EVENTS = 5_000
 _MAX_TIMELINE_EVENTS = 2_000
 #: How far back a timeline's deployments go.
 _DEPLOYMENTS_PERIOD = 24 * HOUR
-#: How many events are described before the event loop gets a turn.
-_EVENTS_PER_TURN = 25
-#: How many objects are described before the event loop gets a turn.
-_OBJECTS_PER_TURN = 2_000
 _MAX_REFUSAL_CHARS = 400
 
 
@@ -74,11 +71,9 @@ async def events(call: Call) -> Response:
     selected = await newest(view, query, limit + 1)
     hostnames = await _find_removed_hostnames(view, selected)
     described = []
-    for count, event in enumerate(selected[-limit:], 1):
+    async for event in in_turns(selected[-limit:]):
         entry = shown(view, event, hostnames, with_values=with_values)
         described.append(entry if call.rights.sees_specs else _without_specs(entry))
-        if count % _EVENTS_PER_TURN == 0:
-            await asyncio.sleep(0)
     return respond.json(
         {"Events": described, "HasMore": len(selected) > limit, **_describe_coverage(view)}
     )
@@ -189,7 +184,7 @@ async def state(call: Call) -> Response:
     has_tasks = at >= view.task_history.complete_since
     running = _count_running_tasks(objects) if has_tasks else None
     rows: dict[str, list[object]] = {kind: [] for kind in SUMMARIES if kind is not Kind.CLUSTER}
-    for count, (subject, summary) in enumerate(objects.values(), 1):
+    async for subject, summary in in_turns(objects.values()):
         # A task in such a state had no node yet, although the later event from which its state was
         # reconstructed may name one.
         is_unplaced = isinstance(summary, TaskSummary) and summary.state in UNPLACED_STATES
@@ -201,8 +196,6 @@ async def state(call: Call) -> Response:
             if isinstance(summary, TaskSummary) and summary.error and not with_values:
                 details["Error"] = hide_quoted_values(view, subject.service_id, summary.error)
             rows[subject.kind].append({"ID": subject.id, "Name": subject.name, **details})
-        if count % _OBJECTS_PER_TURN == 0:
-            await asyncio.sleep(0)
     lists = {f"{kind.capitalize()}s": kind_rows for kind, kind_rows in rows.items()}
     return respond.json(
         {"At": rfc3339(at), "HasTasks": has_tasks, **_describe_coverage(view), **lists}

@@ -26,6 +26,7 @@ from swarmd.errors import BadRequestError, NotPermittedError, SwarmError
 from swarmd.explain.differences import Difference, beyond, differences
 from swarmd.explain.fast_forward import fast_forwarded
 from swarmd.explain.forecast import HORIZON, Forecast
+from swarmd.lib.turns import in_turns
 from swarmd.model.ids import RequestID, id_from
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change
@@ -33,10 +34,6 @@ from swarmd.store.store import check_fits
 from swarmd.store.view import View
 from swarmd.volumes.drains import forecast_drains
 
-#: How many objects and fields are compared before the event loop gets a turn.
-_COMPARISONS_PER_TURN = 250
-#: An updated object counts as this many comparisons.
-_COMPARISONS_PER_UPDATE = 125
 #: The size is limited because a few short requests can ask for large answers.
 MOST_ANSWER_BYTES = 16 << 20
 
@@ -278,17 +275,5 @@ async def _run_and_compare(before: View, forecast: Forecast) -> tuple[Sequence[D
         forecast.change(*shortcuts)
     for _ in forecast.run():
         await asyncio.sleep(0)
-    predicted = []
-    compared = 0
-    for difference in differences(before, requested_state, forecast.view(), forecast.least):
-        compared += 1
-        if difference is not None:
-            predicted.append(difference)
-            # An update compares all fields of the spec, however few have changed.
-            compared += (
-                _COMPARISONS_PER_UPDATE if difference.action == "update" else len(difference.fields)
-            )
-        if compared >= _COMPARISONS_PER_TURN:
-            compared = 0
-            await asyncio.sleep(0)
-    return predicted, is_exact
+    found = differences(before, requested_state, forecast.view(), forecast.least)
+    return [one async for one in in_turns(found) if one is not None], is_exact

@@ -4,8 +4,7 @@ The cluster keeps its own time, which can be far off if the managers once had wr
 corrects it by one step, and `GET` only reports the size of that step.
 """
 
-import asyncio
-from collections.abc import AsyncIterator, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 
 from msgspec.structs import replace
 
@@ -14,6 +13,7 @@ from swarmd.api.cluster import Call, CallHandler
 from swarmd.api.message import Response
 from swarmd.dispatcher.control.homes import leases_on
 from swarmd.errors import ConflictError
+from swarmd.lib.turns import in_turns
 from swarmd.model.cluster import HOUR, Cluster
 from swarmd.model.node import NodeState
 from swarmd.model.time_reset import TimeReset
@@ -23,8 +23,6 @@ from swarmd.store.entry import Change, PutCluster
 from swarmd.store.stored_times import list_event_times, merge_with_history
 from swarmd.store.view import View
 from swarmd.wire.times import rfc3339
-
-_TIMES_PER_SLICE = 2000
 
 
 class TimeResets:
@@ -97,18 +95,10 @@ async def _find_right_until(view: View, now: Timestamp, step: int) -> Timestamp:
         down = (node for node in view.nodes().values() if node.status.state is NodeState.DOWN)
         lease_starts = [node.status.since for node in down if leases_on(view, node)]
         return max(0, min([now - HOUR, *lease_starts]) - 1)
-    times = {time async for time in _pace(list_event_times(view))}
+    times = {time async for time in in_turns(list_event_times(view))}
     gap_end = now
-    async for time in _pace(merge_with_history(view, times)):
+    async for time in in_turns(merge_with_history(view, times)):
         if time < gap_end + step:
             return time
         gap_end = min(gap_end, time)
     return 0
-
-
-async def _pace(times: Iterable[Timestamp]) -> AsyncIterator[Timestamp]:
-    """Yield the times with pauses, so that the leader keeps answering during a long walk."""
-    for count, time in enumerate(times, 1):
-        yield time
-        if count % _TIMES_PER_SLICE == 0:
-            await asyncio.sleep(0)

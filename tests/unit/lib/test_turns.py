@@ -2,7 +2,9 @@
 
 import asyncio
 
-from swarmd.lib.turns import TurnBudget
+import pytest
+
+from swarmd.lib.turns import TURN_S, TurnBudget, in_turns
 from tests.turns import count_per_turn
 
 
@@ -21,3 +23,14 @@ async def test_work_is_admitted_in_order_and_a_cancelled_task_holds_up_nobody() 
             tasks[50].cancel()
     assert done == [number for number in range(100) if number != 50]
     assert max(counts) == 3
+
+
+@pytest.mark.parametrize(("slowness", "per_turn"), [(1, 10), (20, 1)])
+async def test_a_slow_host_does_less_in_a_turn(monkeypatch, slowness, per_turn) -> None:
+    done: list[int] = []
+    item_s = slowness * TURN_S / 9.5
+    with monkeypatch.context() as patch, count_per_turn(done) as counts:
+        patch.setattr(asyncio.get_running_loop(), "time", lambda: len(done) * item_s)
+        async for number in in_turns(range(100)):
+            done.append(number)  # noqa: PERF401 - the clock reads it
+    assert (done, max(counts)) == (list(range(100)), per_turn)

@@ -23,7 +23,7 @@ PROJECTS = 20
 @pytest.fixture
 def cluster(monkeypatch: pytest.MonkeyPatch) -> ProtectedCluster:
     monkeypatch.setattr("swarmd.volumes.loop._SLOTS_PER_TURN", 3)
-    monkeypatch.setattr("swarmd.health.survey._TURN_S", 0)
+    monkeypatch.setattr("swarmd.health.survey.TURN_S", 0)
     return ProtectedCluster(4, PROJECTS)
 
 
