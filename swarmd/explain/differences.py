@@ -15,6 +15,7 @@ from swarmd.dispatcher.scheduler.quota import stack_of, summary
 from swarmd.explain import fields
 from swarmd.explain.fields import Fields
 from swarmd.explain.service import explain
+from swarmd.lib.layered import changed_keys
 from swarmd.model.ids import ServiceID
 from swarmd.model.node import Node
 from swarmd.model.payload import Payload
@@ -173,17 +174,15 @@ def differences(
             new = new_records.get(key)
             if old is not new:
                 yield _compare_object(kind, old, new)
-    ids_by_name = {
-        record.name: record.id for view in (before, asked) for record in view.services().values()
+    changed_ids = {
+        *changed_keys(before.services(), asked.services()),
+        *changed_keys(before.services_with_tasks(), after.services_with_tasks()),
     }
-    for name in sorted(ids_by_name):
-        service_id = ids_by_name[name]
-        is_same = before.service(service_id) is asked.service(service_id)
-        if is_same and before.tasks_of(service_id) is after.tasks_of(service_id):
-            yield None
-        else:
-            service = _ServiceComparison(before, asked, after, service_id)
-            yield service.difference(name, least.get(service_id, 1))
+    records = (view.service(key) for view in (before, asked) for key in changed_ids)
+    ids_by_name = {record.name: record.id for record in records if record}
+    for name, service_id in sorted(ids_by_name.items()):
+        service = _ServiceComparison(before, asked, after, service_id)
+        yield service.difference(name, least.get(service_id, 1))
 
 
 def _compare_object(kind: _Kind, old: Any, new: Any) -> Difference | None:

@@ -78,13 +78,12 @@ def _find_pending_update(view: View, service: Service) -> _Update | None:
     status = service.update_status
     if status is not None and status.state.is_paused:
         return None
+    tasks = view.tasks_of(service.id).values()
+    older = [task for task in tasks if task.spec_version != service.spec_version and task.is_wanted]
+    if not older:
+        return None
     cleanliness = Cleanliness(view, service)
-    count = sum(
-        task.is_wanted
-        and task.spec_version != service.spec_version
-        and not cleanliness.is_clean(task)
-        for task in view.tasks_of(service.id).values()
-    )
+    count = sum(not cleanliness.is_clean(task) for task in older)
     stored = view.stored_spec(service.id, service.spec_version)
     if not count or stored is None:
         return None

@@ -34,6 +34,8 @@ from swarmd.store.view import View
 HORIZON = 3600 * SECOND
 #: How many agent reports are applied between two yields: a few milliseconds' worth.
 _REPORTS_PER_STEP = 200
+#: The leader sizes its rounds by the clock, but a forecast must come out the same each time.
+_TASKS_PER_ROUND = 100
 
 
 def next_state(task: Task) -> TaskState | None:
@@ -155,7 +157,7 @@ class Forecast:
         return bool(changes)
 
     def _run_control_round(self) -> None:
-        due_work = self._work_queue.take(self._tables, self._now)
+        due_work = self._work_queue.take(self._tables, self._now, _TASKS_PER_ROUND)
         due_work = msgspec.structs.replace(due_work, starts_runs=False)
         plan = control(self._tables.view(), due_work, self._now)
         if plan.changes:

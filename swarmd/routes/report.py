@@ -144,7 +144,7 @@ def row(
     if route.is_preview:
         shares = canary_shares(view, view.services()[ServiceID(route.service_id)])
         tasks = [task for task in tasks if task.spec_version in shares]
-    ingress = {network.id for network in view.networks().values() if network.is_ingress}
+    ingress = {network.id} if (network := view.ingress()) else ()
     return Row(
         host=route.host,
         path=route.path,

@@ -99,6 +99,8 @@ class Tables(CopyOnWrite):
         """Add or replace a network."""
         self._unshare("_networks")
         self._networks[network.id] = network
+        if network.is_ingress:
+            self._ingress_id = network.id
         self._index_name("network", network.spec.name, network.id)
 
     def put_secret(self, secret: Secret) -> None:

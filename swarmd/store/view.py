@@ -94,6 +94,7 @@ class View:
         self._nodes: dict[NodeID, Node] = {}
         self._services: MutableMapping[ServiceID, Service] = {}
         self._networks: MutableMapping[NetworkID, Network] = {}
+        self._ingress_id = NetworkID("")
         self._secrets: dict[SecretID, Secret] = {}
         self._configs: dict[ConfigID, Config] = {}
         self._containers: MutableMapping[TaskID, StandaloneContainer] = {}
@@ -222,6 +223,20 @@ class View:
     def networks(self) -> Mapping[NetworkID, Network]:
         """Return all cluster networks, in the order in which they were created."""
         return self._networks
+
+    def ingress(self) -> Network | None:
+        """Return the ingress network, of which a swarm has one at most."""
+        return self._networks.get(self._ingress_id)
+
+    def services_attached(self, network_id: str) -> list[Service]:
+        """Return the services that may be in a network: all for ingress, or else those that name it.
+
+        A spec that is not current counts too.
+        """
+        if network_id == self._ingress_id:
+            return list(self._services.values())
+        service_ids = sorted({service_id for service_id, _ in self.users(network_id)})
+        return list(filter(None, map(self.service, service_ids)))
 
     def id_by_name(self, kind: str, name: str) -> str | None:
         """Return the id of the object of this kind and name, ignoring case, or None."""

@@ -5,6 +5,7 @@ gets the latter from this module.
 """
 
 from collections.abc import Callable, Mapping, Sequence
+from itertools import chain
 from typing import Any
 
 import msgspec
@@ -17,9 +18,10 @@ from swarmd.api.leader import Forwarder
 from swarmd.api.listing import encoded_list
 from swarmd.api.message import Request, Response
 from swarmd.api.proxy.network_views import LISTED_NETWORKS
-from swarmd.api.read import read_json
+from swarmd.api.read import parse_filters, read_json
 from swarmd.defaults import DEPLOYMENT_HEADER
 from swarmd.errors import NotManagerError
+from swarmd.model.labels import has_labels
 from swarmd.model.network import ENCRYPTED, IPAMConfig, Network, NetworkSpec
 from swarmd.model.networking.dataplane import PlaneNetwork
 from swarmd.wire.network import decode_create, encode, encode_predefined
@@ -29,16 +31,19 @@ _STATUS_SINCE = (1, 52)
 
 
 async def list_(call: Call) -> Response:
-    """List the cluster's networks, or only those that the request's path may mean.
+    """List the cluster's networks, or only those that the request's path or labels may mean.
 
     A client that looks up a network for a service passes `scope=swarm`.  The list then includes the
     engine's predefined networks, which every node has.
     """
     version = call.request.version
     reference = call.request.params.get("id", "")
+    is_list = call.request.method == "GET" and not reference
+    filters = parse_filters(call.request.query.get("filters", "")) if is_list else {}
     networks = (
         network
         for network in call.view.networks().values()
+        if has_labels(network.spec.labels, filters.get("label", ()))
         if network.id.startswith(reference) or network.spec.name == reference
         if sees(call.rights, "network", network.spec)
     )
@@ -48,7 +53,7 @@ async def list_(call: Call) -> Response:
         return await encoded_list(encoded_networks)
     created_at = cluster.meta.created_at
     predefined = (encode_predefined(name, created_at, version) for name in LISTED_NETWORKS)
-    return await encoded_list((*encoded_networks, *predefined))
+    return await encoded_list(chain(encoded_networks, predefined))
 
 
 def _members(call: Call, network: Network) -> Mapping[str, Any]:

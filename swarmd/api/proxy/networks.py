@@ -47,9 +47,9 @@ class ClusterNetworks(Protocol):
     """The cluster's networks.  Methods raise NotManagerError on a node that cannot answer."""
 
     async def list(self, request: Request) -> Sequence[bytes]:
-        """The networks as JSON in the request's API version with `Scope` swarm, without filters.
+        """The networks as JSON in the request's API version with `Scope` swarm.
 
-        If the request's path names a network, those that it cannot mean may be left out.
+        Those that the request's path or filters cannot mean may be left out.
         """
         ...
 

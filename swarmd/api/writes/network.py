@@ -48,7 +48,6 @@ from swarmd.model.networking.extensions import EXTENDS_LABEL, read_extended
 from swarmd.model.node import Node, NodeState, Role
 from swarmd.model.node_steps import advise_removing
 from swarmd.model.routing.routes import is_in_mesh
-from swarmd.model.service import Service
 from swarmd.model.settings import read_encryption
 from swarmd.ports import Timestamp
 from swarmd.store.encryption import get_enforced
@@ -150,7 +149,7 @@ def create(request_id: RequestID, spec: NetworkSpec) -> Decide:
     def decide(view: View, now: Timestamp) -> Sequence[Change]:
         if view.id_by_name("network", spec.name) is not None:
             raise ConflictError(f"network with name {spec.name} already exists")
-        ingress = next((other for other in view.networks().values() if other.is_ingress), None)
+        ingress = view.ingress()
         if spec.ingress and ingress is not None:
             raise OnlyOneError(f"ingress network ({ingress.id}) is already present")
         requested_subnets = [ipaddress.ip_network(config.subnet) for config in spec.ipam_configs]
@@ -324,7 +323,9 @@ def remove(reference: str) -> Decide:
 
 
 def _check_unused(view: View, network: Network) -> None:
-    services = _list_attached_services(view, network)
+    # Removed services do not count, because their tasks are about to stop.  `docker stack rm` removes
+    # the network right after the services, and does not try again.
+    services = view.services_attached(network.id)
     for service in services:
         spec = view.spec(service)
         if network.is_ingress and is_in_mesh(spec):
@@ -371,15 +372,3 @@ def _detach_stopped(view: View, network: Network) -> Iterator[Change]:
                 yield PutContainer(record=msgspec.structs.replace(container, attachments=others))
             else:
                 yield Delete(kind=Kind.CONTAINER, id=container.id)
-
-
-def _list_attached_services(view: View, network: Network) -> list[Service]:
-    """Return the services that name the network in their current spec or an older one.
-
-    Removed services do not count, because their tasks are about to stop. `docker stack rm` removes
-    the network right after the services, and does not try again.
-    """
-    if network.is_ingress:
-        return list(view.services().values())
-    service_ids = sorted({service_id for service_id, _ in view.users(network.id)})
-    return list(filter(None, map(view.service, service_ids)))

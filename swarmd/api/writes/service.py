@@ -332,8 +332,7 @@ def _resolve_spec(view: View, spec: ServiceSpec) -> ServiceSpec:
             "nothing reaches a task in the network none: remove the service's other networks, "
             "ports and routes, or choose another network"
         )
-    has_ingress = any(network.is_ingress for network in view.networks().values())
-    if not has_ingress and is_in_mesh(spec):
+    if view.ingress() is None and is_in_mesh(spec):
         raise PreconditionError("service needs ingress network, but no ingress network is present")
     is_on_host = any(config.target == "host" for config in networks)
     if is_on_host and routes_of(spec):

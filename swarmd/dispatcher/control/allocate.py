@@ -53,7 +53,7 @@ def allocate_networks(view: View) -> list[Change]:
     """Allocate a VNI and subnets for each network that has none."""
     networks = dict(view.networks())
     changed_ids: list[NetworkID] = []
-    ingress = next((network for network in networks.values() if network.is_ingress), None)
+    ingress = view.ingress()
     # The ingress network's record stores the VNI and the subnet that were allocated last.
     vni = ingress.last_vni if ingress else 0
     subnet = ingress.last_subnet if ingress else ""
@@ -127,8 +127,8 @@ def allocate_service(view: View, service: Service, now: Timestamp) -> list[Chang
 def _overlay_ids(view: View, spec: ServiceSpec) -> list[NetworkID]:
     """Return the overlays that a task of this spec is attached to: ingress first, then as listed."""
     ids = []
-    if is_in_mesh(spec):
-        ids = [network.id for network in view.networks().values() if network.is_ingress]
+    if is_in_mesh(spec) and (ingress := view.ingress()):
+        ids.append(ingress.id)
     for config in spec.task_template.networks:
         if view.network(config.target) is not None and not config.node_local:
             ids.append(NetworkID(config.target))
@@ -381,7 +381,7 @@ def allocate_nodes(view: View) -> list[Change]:
     One round handles a limited number of nodes, and its changes make the next round due.
     """
     addresses = _AddressAllocator(view)
-    ingress = [network.id for network in view.networks().values() if network.is_ingress]
+    ingress = [network.id] if (network := view.ingress()) else []
     changes: list[Change] = []
     nodes: list[Node] = []
     for network_id in ingress:

@@ -86,7 +86,7 @@ def parts_of(view: View, network_id: NetworkID) -> Iterator[Part]:
         task = view.task(task_id)
         if task is not None and has_endpoint(task):
             yield endpoint_part(view, task.id, network_id, task)
-    for service in view.services().values():
+    for service in view.services_attached(network_id):
         for part in service_parts(view, service):
             if part.network_id == network_id:
                 yield part
@@ -119,18 +119,21 @@ def all_parts(view: View) -> Iterator[Part]:
 
 def _task_parts(view: View, service_id: ServiceID) -> Iterator[Part]:
     """Yield the endpoints, backends and early names of a service's tasks."""
+    tasks = view.tasks_of(service_id).values()
+    tasks_with_endpoints = [task for task in tasks if task.attachments and has_endpoint(task)]
+    if not tasks_with_endpoints:
+        return
     service = view.service(service_id)
     service_networks = {part.network_id for part in service_parts(view, service)} if service else ()
-    for task in view.tasks_of(service_id).values():
-        if task.attachments and has_endpoint(task):
-            networks = [attachment.network_id for attachment in task.attachments]
+    for task in tasks_with_endpoints:
+        networks = [attachment.network_id for attachment in task.attachments]
+        for network_id in networks:
+            yield endpoint_part(view, task.id, network_id, task)
+        if is_serving(view, task):
             for network_id in networks:
-                yield endpoint_part(view, task.id, network_id, task)
-            if is_serving(view, task):
-                for network_id in networks:
-                    if network_id in service_networks:
-                        yield backend_part(view, task, network_id)
-            yield from early_parts(view, task)
+                if network_id in service_networks:
+                    yield backend_part(view, task, network_id)
+        yield from early_parts(view, task)
 
 
 StandalonePart = EndpointPart | ServicePart | BackendPart
@@ -404,8 +407,8 @@ def service_parts(view: View, service: Service) -> Iterator[ServicePart]:
     spec = view.spec(service)
     aliases = {NetworkID(config.target): config.aliases for config in spec.task_template.networks}
     network_ids = list(aliases)
-    if is_in_mesh(spec):
-        network_ids += [network.id for network in view.networks().values() if network.is_ingress]
+    if is_in_mesh(spec) and (ingress := view.ingress()):
+        network_ids.append(ingress.id)
     if not network_ids:
         return
     if replica_names := _list_sole_replica_names(spec):

@@ -9,6 +9,7 @@ from collections.abc import Callable
 from swarmd.dispatcher.feed.digests import PlaneDigests
 from swarmd.dispatcher.feed.plane_log import PlaneLog
 from swarmd.lib.repairs import Pace
+from swarmd.lib.turns import in_turns
 from swarmd.ports import Clock, Seconds
 from swarmd.store.store import Store
 
@@ -34,7 +35,7 @@ class DigestLoop:
             if not self.core.is_due(self._store.glance()):
                 continue
             started_at = self._clock.monotonic()
-            for _ in self.core.tell(self._store.view()):
-                await asyncio.sleep(0)
+            async for _ in in_turns(self.core.tell(self._store.view())):
+                pass
             wake()
             pause_s = pace.pause_after(self._clock.monotonic() - started_at)

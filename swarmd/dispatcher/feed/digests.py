@@ -15,7 +15,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from swarmd.dispatcher.feed.build import all_parts
-from swarmd.dispatcher.feed.plane_log import NODES, PORTION_PARTS, PlaneLog
+from swarmd.dispatcher.feed.plane_log import NODES, PlaneLog
 from swarmd.dispatcher.feed.planes import PlaneFeed
 from swarmd.model.ids import Version
 from swarmd.model.networking.dataplane_delta import (
@@ -53,7 +53,7 @@ class PlaneDigests:
         return bool(self._feeds) and (view.index != self._index or not all(self._feeds.values()))
 
     def tell(self, view: View) -> Iterator[None]:
-        """Compute the digests and give them to the feeds, yielding every few hundred parts.
+        """Compute the digests and give them to the feeds, yielding after each part.
 
         The log must already have recorded `view`.
         """
@@ -68,11 +68,10 @@ class PlaneDigests:
             self._log.renew()
             self._index = None
             self._sums = {}
-            for number, part in enumerate(all_parts(view), 1):
+            for part in all_parts(view):
                 network_id = place_of(part)
                 self._sums[network_id] = self._sums.get(network_id, 0) + digest_of(part)
-                if number % PORTION_PARTS == 0:
-                    yield
+                yield
             self._index = view.index
         for feed, network_ids in network_ids_by_feed.items():
             if network_ids is not None and feed in self._feeds:

@@ -233,7 +233,7 @@ def _list_targets_after(targets: Sequence[Way], index: int) -> list[Way]:
 
 
 def _build_target(view: View, node: Node, port: int) -> Way:
-    ingress = next((network for network in view.networks().values() if network.is_ingress), None)
+    ingress = view.ingress()
     member = node.member
     return Way(
         node_id=node.id,

@@ -1,5 +1,7 @@
 """Nodes whose data plane is not the one that the committed state says find out."""
 
+from itertools import islice
+
 import pytest
 
 from swarmd.dispatcher.feed.digests import PlaneDigests
@@ -55,16 +57,13 @@ def test_a_change_of_a_stacks_service_needs_no_repair(change: str, stack: str) -
     assert [one.stack for one in network_of(plane).endpoints if one.task_id] == [stack]
 
 
-def test_a_digest_covers_the_marked_plane_despite_later_changes(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    monkeypatch.setattr("swarmd.dispatcher.feed.digests.PORTION_PARTS", 5)
+def test_a_digest_covers_the_marked_plane_despite_later_changes() -> None:
     cluster = with_web(nodes=2, replicas=6)
     follower = Follower(cluster, N1)
     follower.next()
     digests = PlaneDigests(follower.log)
     with digests.told_to(follower.feed):
-        for number, _ in enumerate(digests.tell(cluster.tables.view())):
+        for number, _ in enumerate(islice(digests.tell(cluster.tables.view()), 0, None, 5)):
             cluster.deploy(spec(7 + number, networks=attached("a")))
             cluster.settle()
             follower.next()
