@@ -1,6 +1,7 @@
 """Builds the .deb and the archive.  A failed build leaves no file behind, and replaces none."""
 
 import contextlib
+import gzip
 import sys
 import tarfile
 import tempfile
@@ -40,10 +41,17 @@ def write_packages(folder: Path, architecture: str) -> tuple[Path, Path]:
         replacing(archive) as archive_draft,
     ):
         deb.write(package_draft, runtime_folder, architecture, timestamp)
-        with tarfile.open(archive_draft, "w:gz", compresslevel=6, mtime=timestamp) as tar:
-            # It has no entries of folders, so those of /usr/local keep their owners and modes.
-            layout.write_tar(tar, layout.list_entries(runtime_folder, "/usr/local"), timestamp)
+        _write_archive(archive_draft, runtime_folder, timestamp)
     return package, archive
+
+
+def _write_archive(target: Path, runtime_folder: Path, timestamp: int) -> None:
+    """It has no entries of folders, so those of /usr/local keep their owners and modes."""
+    with (
+        gzip.GzipFile(target, "wb", compresslevel=6, mtime=timestamp) as compressed,
+        tarfile.open(fileobj=compressed, mode="w") as archive,
+    ):
+        layout.write_tar(archive, layout.list_entries(runtime_folder, "/usr/local"), timestamp)
 
 
 def provide_deb(architecture: str, say: Callable[[str], None]) -> Path:

@@ -47,7 +47,7 @@ from swarmd.store._copy_on_write import CopyOnWrite
 from swarmd.store.marks import marks_of
 from swarmd.store.stacks import with_content
 from swarmd.store.usage import UNUSED, NodeUsage, reservations
-from swarmd.store.view import NO_TASKS, PortKey, View, name_of
+from swarmd.store.view import INGRESS_KEY, NO_TASKS, PortKey, View, name_of
 
 #: How many answered requests are kept: a retry within this many writes gets the first answer.
 RESULTS_KEPT = 10_000
@@ -100,7 +100,7 @@ class Tables(CopyOnWrite):
         self._unshare("_networks")
         self._networks[network.id] = network
         if network.is_ingress:
-            self._ingress_id = network.id
+            self._index_name(*INGRESS_KEY, network.id)
         self._index_name("network", network.spec.name, network.id)
 
     def put_secret(self, secret: Secret) -> None:
@@ -191,6 +191,8 @@ class Tables(CopyOnWrite):
         self._unshared_inner.discard((id(self._holders), network_id))
         if network is not None:
             self._names.pop(("network", network.spec.name.lower()), None)
+            if network.is_ingress:
+                self._names.pop(INGRESS_KEY, None)
 
     def delete_secret(self, secret_id: SecretID) -> None:
         """Delete one revision of a secret."""

@@ -58,6 +58,8 @@ SpecKey = tuple[ServiceID, Version]
 PortKey = tuple[str, int]
 
 NO_TASKS: Mapping[TaskID, Task] = {}
+#: The index of names also has the ingress network under this key, whatever it is called.
+INGRESS_KEY = ("ingress", "")
 
 
 def name_of(payload: Payload) -> tuple[str, str]:
@@ -94,7 +96,6 @@ class View:
         self._nodes: dict[NodeID, Node] = {}
         self._services: MutableMapping[ServiceID, Service] = {}
         self._networks: MutableMapping[NetworkID, Network] = {}
-        self._ingress_id = NetworkID("")
         self._secrets: dict[SecretID, Secret] = {}
         self._configs: dict[ConfigID, Config] = {}
         self._containers: MutableMapping[TaskID, StandaloneContainer] = {}
@@ -226,14 +227,14 @@ class View:
 
     def ingress(self) -> Network | None:
         """Return the ingress network, of which a swarm has one at most."""
-        return self._networks.get(self._ingress_id)
+        return self.network(self._names.get(INGRESS_KEY, ""))
 
     def services_attached(self, network_id: str) -> list[Service]:
         """Return the services that may be in a network: all for ingress, or else those that name it.
 
         A spec that is not current counts too.
         """
-        if network_id == self._ingress_id:
+        if network_id == self._names.get(INGRESS_KEY):
             return list(self._services.values())
         service_ids = sorted({service_id for service_id, _ in self.users(network_id)})
         return list(filter(None, map(self.service, service_ids)))

@@ -126,13 +126,13 @@ def allocate_service(view: View, service: Service, now: Timestamp) -> list[Chang
 
 def _overlay_ids(view: View, spec: ServiceSpec) -> list[NetworkID]:
     """Return the overlays that a task of this spec is attached to: ingress first, then as listed."""
-    ids = []
-    if is_in_mesh(spec) and (ingress := view.ingress()):
-        ids.append(ingress.id)
-    for config in spec.task_template.networks:
-        if view.network(config.target) is not None and not config.node_local:
-            ids.append(NetworkID(config.target))
-    return ids
+    ids = [
+        NetworkID(config.target)
+        for config in spec.task_template.networks
+        if view.network(config.target) is not None and not config.node_local
+    ]
+    ingress = view.ingress()
+    return [ingress.id, *ids] if ingress and is_in_mesh(spec) else ids
 
 
 def _shared_subnet_ids(view: View, spec: ServiceSpec) -> list[NetworkID]:

@@ -12,24 +12,25 @@ from typing import Any
 import click
 
 from swarmd.cli.command import Parsed, Session, command, repeated, switch
-lazy from swarmd.cli.commands.hosts import finishing, joining, packages, remote, tunnels, turns
+from swarmd.cli.commands.hosts import packages
+from swarmd.client.http import ApiError, Client, Json, SwarmHost, resolve_host
+from swarmd.defaults import API_HOST, LISTEN_ADDRESS
+from swarmd.errors import InvalidArgumentError, PreconditionError
+lazy from swarmd.cli.commands.hosts import finishing, joining, remote, tunnels, turns
 lazy from swarmd.cli.commands.hosts._first_address import choose_first_address
 lazy from swarmd.cli.commands.hosts.facts import Facts, Package, package_for
 lazy from swarmd.cli.commands.hosts.tunnel_ends import End
+lazy from swarmd.cli.commands.swarm_mode.take_over import take_over
 lazy from swarmd.cli.flags.settings import setting_labels
 lazy from swarmd.client import named_swarms, remembered, ssh
-lazy from swarmd.client.http import ApiError, Client, Json, SwarmHost, resolve_host
 lazy from swarmd.client.manager_choice import Record
 lazy from swarmd.client.nodes import update_node
-from swarmd.defaults import API_HOST, LISTEN_ADDRESS
-from swarmd.errors import InvalidArgumentError, PreconditionError
 lazy from swarmd.lib.advice import Advice, NextStep
 lazy from swarmd.lib.printable import one_line
 lazy from swarmd.model.networking.encryption import WAY_OUT
 lazy from swarmd.model.node_steps import advise_promoting
 lazy from swarmd.model.routing.routes import PROXY
 lazy from swarmd.model.settings import ENCRYPT_DATA, WITNESS, read_encryption
-lazy from swarmd.cli.commands.swarm_mode.take_over import take_over
 
 _TIMEOUT_S = 120.0
 

@@ -9,9 +9,9 @@ from pathlib import Path
 
 from swarmd import __version__
 from swarmd.cli.command import SeveralError
-from swarmd.cli.commands.hosts import remote
-from swarmd.cli.commands.hosts.facts import Facts, Package
 from swarmd.errors import InvalidArgumentError, SwarmError
+lazy from swarmd.cli.commands.hosts import remote
+lazy from swarmd.cli.commands.hosts.facts import Facts, Package
 lazy from swarmd.packager import build, deb
 lazy from swarmd.packager.sources import ARCHITECTURES
 

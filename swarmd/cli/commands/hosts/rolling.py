@@ -13,18 +13,19 @@ from typing import Any
 import click
 
 from swarmd.cli.command import Session, command, repeated, switch
-lazy from swarmd.cli.commands.hosts import packages, remote, tunnels, turns
+from swarmd.cli.commands.hosts import packages
+from swarmd.client.http import Client, Json, UncheckedClient, filters, path
+from swarmd.errors import InvalidArgumentError, PreconditionError, SwarmError, UnavailableError
+lazy from swarmd.cli.commands.hosts import remote, tunnels, turns
 lazy from swarmd.cli.commands.hosts.facts import Facts, Package, package_for
 lazy from swarmd.cli.commands.hosts.tunnel_ends import End, Pair
 lazy from swarmd.cli.commands.swarm.encryption import describe_plain_traffic
 lazy from swarmd.cli.commands.volume.drain import cancel_moves, follow_moves
 lazy from swarmd.cli.commands.volume.operations import carry_out
 lazy from swarmd.client import remembered, ssh
-lazy from swarmd.client.http import Client, Json, UncheckedClient, filters, path
 lazy from swarmd.client.nodes import fetch_node, refer_to_node
 lazy from swarmd.client.operations import OPERATIONS
 lazy from swarmd.client.polling import retry
-from swarmd.errors import InvalidArgumentError, PreconditionError, SwarmError, UnavailableError
 lazy from swarmd.lib.printable import quote_word
 lazy from swarmd.model.features import LEVEL_0_7, OLDEST_LEVEL, RELEASES, WAY_UP
 lazy from swarmd.model.networking.encryption import WAY_OUT
