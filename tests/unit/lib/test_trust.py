@@ -1,5 +1,6 @@
 """Each TLS client accepts a root of plain `openssl req -x509` that the host trusts, and no other."""
 
+import json
 import re
 import socket
 import ssl
@@ -62,6 +63,18 @@ def test_the_clients_of_libraries(site, tmp_path, root, is_trusted):
     result = subprocess.run(argv, capture_output=True, text=True, check=False)
     assert (result.returncode == 0) == is_trusted, result.stderr
     assert is_trusted or "certificate verify failed" in result.stderr
+
+
+@pytest.mark.parametrize("scheme", ["https", "jsons"], ids=["webhook", "apprise"])
+@pytest.mark.parametrize(("root", "is_trusted"), [("root", True), ("other", False)])
+def test_notifications(site, tmp_path, monkeypatch, scheme, root, is_trusted):
+    monkeypatch.setenv("SSL_CERT_FILE", f"{tmp_path}/{root}.crt")
+    order = [site.replace("https", scheme), {"title": "web", "body": "is down", "kind": "failure"}]
+    argv = [sys.executable, "-m", "swarmd", "sender"]
+    result = subprocess.run(
+        argv, input=json.dumps(order).encode(), capture_output=True, check=False
+    )
+    assert (result.returncode == 0) == is_trusted, result
 
 
 def test_no_client_has_settings_of_its_own():
