@@ -14,7 +14,7 @@ from swarmd.cli.command import Command, LazyGroup
 #: The kind of object that a flag takes, by the flag's first word: `--network-rm` takes a network.
 _NAMED_BY_FLAG: Mapping[str, str] = {"network": "NETWORK", "secret": "SECRET", "config": "CONFIG"}
 #: Flags that take a file.
-_FILES = ("--compose-file", "--env-file", "--ca-cert", "--ca-key")
+_FILES = ("--compose-file", "--env-file", "--ca-cert", "--ca-key", "--package")
 #: `("active", "pause", "drain")` and `(vip or dnsrr)` in a flag's help.
 _CHOICES = re.compile(r'\(((?:"[\w-]+"(?:, )?){2,})\)|\((\w+) or (\w+)\)')
 
@@ -107,7 +107,7 @@ def _list_flags(command: click.Command) -> Mapping[str, str]:
 
 def _complete_value(option: click.Option) -> Expected:
     name = max(option.opts, key=len)
-    if name in _FILES:
+    if name in _FILES or isinstance(option.type, click.Path):
         return Expected(is_file=True)
     choices = _CHOICES.search(option.help or "")
     if choices:

@@ -2,6 +2,8 @@
 
 import contextlib
 import gzip
+import os
+import shutil
 import sys
 import tarfile
 import tempfile
@@ -14,6 +16,9 @@ from swarmd.lib.caches import get_cache_folder
 from swarmd.lib.large_files import choose_large_temp_dir, replacing
 from swarmd.packager import deb, layout, sources
 lazy from swarmd.packager import runtime  # A package lacks what this imports.
+
+_OUTPUT_MIB = 150
+_SCRATCH_MIB = 700
 
 
 def list_architectures() -> tuple[str, ...]:
@@ -30,13 +35,15 @@ def explain_other_architecture(architecture: str) -> str:
     )
 
 
-def write_packages(folder: Path, architecture: str) -> tuple[Path, Path]:
+def write_packages(
+    folder: Path, architecture: str, say: Callable[[str], None]
+) -> tuple[Path, Path]:
     """Build the .deb and the archive for /usr/local, and return their paths in `folder`."""
     package = folder / f"swarmd_{__version__}_{architecture}.deb"
     archive = folder / f"swarmd-{__version__}-{architecture}.tar.gz"
     timestamp = sources.read_timestamp()
     with (
-        _providing_runtime(architecture, folder) as runtime_folder,
+        _providing_runtime(architecture, folder, say) as runtime_folder,
         replacing(package) as package_draft,
         replacing(archive) as archive_draft,
     ):
@@ -59,9 +66,8 @@ def provide_deb(architecture: str, say: Callable[[str], None]) -> Path:
     folder = get_cache_folder() / "packages"
     package = folder / f"swarmd_{__version__}_{architecture}-{sources.compute_digest()[:16]}.deb"
     if not package.exists():
-        say(f"Building swarmd {__version__} for {architecture}, once.")
         with (
-            _providing_runtime(architecture, folder) as runtime_folder,
+            _providing_runtime(architecture, folder, say) as runtime_folder,
             replacing(package) as draft,
         ):
             deb.write(draft, runtime_folder, architecture, sources.read_timestamp())
@@ -71,20 +77,33 @@ def provide_deb(architecture: str, say: Callable[[str], None]) -> Path:
 
 
 @contextlib.contextmanager
-def _providing_runtime(architecture: str, output: Path) -> Iterator[Path]:
+def _providing_runtime(
+    architecture: str, output: Path, say: Callable[[str], None]
+) -> Iterator[Path]:
     """Provide the content of /usr/lib/swarmd, and turn the block's OSError into ProgramError."""
     if architecture not in list_architectures():
         raise PreconditionError(explain_other_architecture(architecture))
-    temp_dir = choose_large_temp_dir() or tempfile.gettempdir()
+    _check_room(output, _OUTPUT_MIB, "choose another folder")
+    say(f"Building swarmd {__version__} for {architecture}. That takes about a minute.")
     try:
         if sources.read_own_architecture():
             yield Path(sys.prefix)
             return
+        temp_dir = Path(choose_large_temp_dir() or tempfile.gettempdir())
+        _check_room(temp_dir, _SCRATCH_MIB, "name another folder in TMPDIR")
         with tempfile.TemporaryDirectory(prefix="swarmd-", dir=temp_dir) as scratch:
             runtime.fill(Path(scratch, "runtime"), architecture, Path(scratch))
             yield Path(scratch, "runtime")
     except OSError as error:
-        raise ProgramError(
-            f"cannot build the package ({error}). That needs 1 GiB in {temp_dir} (TMPDIR), and "
-            f"200 MiB in {output}."
-        ) from error
+        raise ProgramError(f"cannot build the package in {output}: {error}") from error
+
+
+def _check_room(folder: Path, needed_mib: int, remedy: str) -> None:
+    """Create the folder if need be.  Raises PreconditionError before a build would fail there."""
+    folder.mkdir(parents=True, exist_ok=True)
+    if not os.access(folder, os.W_OK):
+        raise PreconditionError(f"the build cannot write to {folder}: allow that, or {remedy}")
+    if shutil.disk_usage(folder).free < needed_mib << 20:
+        raise PreconditionError(
+            f"the build needs {needed_mib} MiB in {folder}: make room there, or {remedy}"
+        )

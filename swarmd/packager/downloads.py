@@ -5,19 +5,20 @@ import hashlib
 import shutil
 import subprocess
 from pathlib import Path
+from urllib.parse import urlsplit
 
 import rattler
 from rattler.exceptions import ConfigError
 from rattler.package_streaming import download_to_path
 
-from swarmd.errors import UnavailableError
+from swarmd.errors import PreconditionError, UnavailableError
 from swarmd.lib.caches import get_cache_folder
 from swarmd.lib.large_files import replacing
 from swarmd.packager.sources import Archive
 
 DEBIAN = "http://deb.debian.org/debian/"
 _TIMEOUT_S = 900
-_RETRY = "Try again, or name a mirror in ~/.pixi/config.toml, as docs/reference/install.md shows"
+_MIRRORS_FILE = "~/.pixi/config.toml"
 _RENEW = (
     "If the mirror no longer has that version, install a newer swarmd. Or renew the lock with "
     "`make lock` in a checkout on Debian, and install the command from there again"
@@ -36,20 +37,30 @@ async def fetch(archive: Archive) -> Path:
 
 
 async def _download(url: str, sha256: str, file: Path) -> Path:
+    try:
+        config = rattler.Config.load_from_default_locations("pixi")
+    except ConfigError as error:
+        raise PreconditionError(
+            f"mend {_MIRRORS_FILE}, or pixi's other settings: {error}"
+        ) from error
+    origin = urlsplit(url).hostname
+    remedy = f"Try again, or name a mirror under [mirrors] in {_MIRRORS_FILE}"
+    if any(url.startswith(mirrored) for mirrored in config.mirrors):
+        origin = f"your mirror of {origin}"
+        remedy = f"Check that mirror, which is named in {' or '.join(map(str, config.loaded_from))}"
     with replacing(file) as draft:
         try:
-            config = rattler.Config.load_from_default_locations("pixi")
             client = rattler.Client.from_config(config, timeout=_TIMEOUT_S)
             await download_to_path(client, url, draft)
-        except (ConfigError, OSError, RuntimeError) as error:
-            advice = _RENEW if "404 Not Found" in str(error) else _RETRY
+        except (OSError, RuntimeError) as error:
             raise UnavailableError(
-                f"cannot download {file.name} to {file.parent} ({error}). {advice}."
+                f"cannot download {file.name} from {origin} to {file.parent} ({error}). "
+                f"{_RENEW if '404 Not Found' in str(error) else remedy}."
             ) from error
         if _compute_hash(draft) != sha256:
             raise UnavailableError(
-                f"the download of {file.name} does not have the SHA-256 that swarmd has locked, so "
-                f"it was not used. {_RETRY}."
+                f"{file.name} from {origin} does not have the SHA-256 that swarmd has locked, so it "
+                f"was not used. {remedy}."
             )
     return file
 

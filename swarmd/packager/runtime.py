@@ -58,7 +58,7 @@ def fill(folder: Path, architecture: str, scratch: Path) -> None:
     add_restic(folder, architecture)
     (folder / "restic").symlink_to("bin/restic")
     _add_code(folder / SITE_PACKAGES, architecture)
-    _compile(folder)
+    _compile(folder, scratch)
 
 
 async def _add_python(folder: Path, architecture: str, scratch: Path) -> None:
@@ -109,6 +109,7 @@ def _add_libraries(site: Path, architecture: str, scratch: Path) -> None:
     _run(
         "cannot install swarmd's libraries. If this machine does not reach PyPI, name a mirror in "
         "UV_DEFAULT_INDEX",
+        scratch,
         *(uv.find_uv_bin(), "pip", "install", "--quiet", "--tls-ca-store=system"),
         # It reads the settings of the folders above, which in /var/tmp could be anybody's.
         f"--directory={get_cache_folder()}",
@@ -152,17 +153,19 @@ def _add_code(site: Path, architecture: str) -> None:
     mark.write_text(architecture, encoding="ascii")
 
 
-def _compile(folder: Path) -> None:
+def _compile(folder: Path, scratch: Path) -> None:
     """Write all bytecode, or root's commands would leave files behind that dpkg does not remove."""
     _run(
         "cannot write the package's bytecode",
+        scratch,
         *(sys.executable, "-I", "-m", "compileall", "-q", "-f", "-j0"),
         *("--invalidation-mode=unchecked-hash", "-s", folder, folder / _STANDARD_LIBRARY),
     )
 
 
-def _run(failure: str, *argv: str | os.PathLike[str]) -> None:
-    result = subprocess.run(argv, capture_output=True, check=False)
+def _run(failure: str, scratch: Path, *argv: str | os.PathLike[str]) -> None:
+    environment = os.environ | {"TMPDIR": str(scratch)}  # Both programs leave files behind.
+    result = subprocess.run(argv, env=environment, capture_output=True, check=False)
     if result.returncode:
         lines = (result.stdout + result.stderr).decode(errors="replace").splitlines()
         raise ProgramError("\n    ".join([f"{failure}:", *filter(None, lines[-10:])]))

@@ -1,5 +1,6 @@
 """`swarmd package`: builds the files from which hosts install swarmd."""
 
+from functools import partial
 from pathlib import Path
 
 import click
@@ -15,7 +16,7 @@ lazy from swarmd.packager import build
     type=click.Choice(ARCHITECTURES),
     multiple=True,
     default=lambda: [get_machine_architecture()],
-    help="The hosts' architecture; may be repeated (default: this machine's)",
+    help="The hosts' architecture (amd64 or arm64); may be repeated (default: this machine's)",
 )
 @click.option(
     "-o",
@@ -30,10 +31,10 @@ def package(
 ) -> None:
     """Build this version of swarmd as a .deb, and as an archive for /usr/local.
 
-    Both hold Python, the libraries and restic.  `node add` and `node upgrade` build the .deb by
-    themselves, so you need this only to install hosts in another way.
+    Both hold Python, the libraries and restic, which are downloaded to ~/.cache/swarmd.
+    `node add` and `node upgrade` build the .deb by themselves.
     """
     del session, args
     for name in dict.fromkeys(architecture):
-        for file in build.write_packages(output, name):
+        for file in build.write_packages(output, name, partial(click.echo, err=True)):
             click.echo(file)

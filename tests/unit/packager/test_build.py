@@ -3,11 +3,12 @@
 import errno
 import os
 import tarfile
+from types import SimpleNamespace
 
 import pytest
 
 from swarmd import __version__
-from swarmd.errors import InvalidArgumentError, ProgramError
+from swarmd.errors import InvalidArgumentError, PreconditionError, ProgramError
 from swarmd.packager import build, deb, layout, runtime, sources
 
 
@@ -30,7 +31,7 @@ def builds(tmp_path, monkeypatch):
 
 
 def test_the_package_and_the_archive_each_name_their_own_prefix(tmp_path):
-    package, archive = build.write_packages(tmp_path / "new", "arm64")
+    package, archive = build.write_packages(tmp_path / "new", "arm64", str)
     fields = deb.read_fields(package)
     assert (fields["Version"], fields["Architecture"]) == (__version__, "arm64")
     with tarfile.open(archive) as tar:
@@ -43,7 +44,7 @@ def test_the_package_and_the_archive_each_name_their_own_prefix(tmp_path):
 
 
 def test_two_builds_are_equal(tmp_path):
-    first, second = (build.write_packages(tmp_path / name, "amd64") for name in "ab")
+    first, second = (build.write_packages(tmp_path / name, "amd64", str) for name in "ab")
     assert [file.read_bytes() for file in first] == [file.read_bytes() for file in second]
 
 
@@ -65,9 +66,21 @@ def test_a_full_disk_leaves_the_cache_as_it_was(monkeypatch):
     package = build.provide_deb("amd64", str)
     monkeypatch.setattr(sources, "compute_digest", lambda: "other")
     monkeypatch.setattr(deb, "write", fail)
-    with pytest.raises(ProgramError, match=f"No space left.*{package.parent}"):
+    with pytest.raises(ProgramError, match=f"{package.parent}.*No space left"):
         build.provide_deb("amd64", str)
     assert list(package.parent.iterdir()) == [package]
+
+
+@pytest.mark.parametrize(("full", "words"), [("output", "150 MiB in .*output"), ("temp", "TMPDIR")])
+def test_a_small_disk_is_named_before_the_build(builds, tmp_path, monkeypatch, full, words):
+    def disk_usage(folder):
+        is_full = (folder.name == "output") == (full == "output")
+        return SimpleNamespace(free=(100 if is_full else 1000) << 20)
+
+    monkeypatch.setattr("shutil.disk_usage", disk_usage)
+    with pytest.raises(PreconditionError, match=words):
+        build.write_packages(tmp_path / "output", "amd64", str)
+    assert builds == []
 
 
 @pytest.mark.parametrize("length", [0, 5, 8, 70, 200, -100])

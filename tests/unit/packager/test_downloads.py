@@ -59,7 +59,8 @@ async def test_a_file_is_fetched_once_and_again_when_it_is_damaged(tmp_path):
 
 @pytest.mark.usefixtures("mirror")
 @pytest.mark.parametrize(
-    ("name", "words"), [("altered", "SHA-256"), ("cut", "Try again"), ("gone", "`make lock`")]
+    ("name", "words"),
+    [("altered", "SHA-256"), ("cut", "your mirror.*config.toml"), ("gone", "`make lock`")],
 )
 async def test_a_bad_download_leaves_nothing(tmp_path, name, words):
     with pytest.raises(UnavailableError, match=words):

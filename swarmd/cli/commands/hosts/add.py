@@ -43,7 +43,7 @@ def _parse_subnet(text: str) -> IPv4Network | IPv6Network:
 
 
 @command("add", "[USER@]HOST[:PORT]...", count=(1, None))
-@repeated("--package", text=packages.HELP)
+@repeated("--package", text=packages.HELP, metavar="FILE")
 @switch("--install-engine", text="Install the distribution's docker.io where there is no engine")
 @click.option(
     "--subnet", type=Parsed("subnet", _parse_subnet), help="Join by addresses in this subnet"

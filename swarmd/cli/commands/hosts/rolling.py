@@ -55,7 +55,7 @@ def _add_rolling_flags(function: Callable[..., Any]) -> Callable[..., Any]:
 
 
 @command("upgrade", "[NODE...]", count=(0, None))
-@repeated("--package", text=packages.HELP)
+@repeated("--package", text=packages.HELP, metavar="FILE")
 @_add_rolling_flags
 def upgrade(session: Session, args: list[str], /, **flags: Any) -> None:
     """Install another version of swarmd on nodes by ssh, one after the other.
