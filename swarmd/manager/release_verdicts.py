@@ -13,6 +13,7 @@ from swarmd.api.writes.verdict import record_check
 from swarmd.dispatcher.control.step import update_config
 from swarmd.errors import SwarmError
 from swarmd.lib.bell import Bell
+from swarmd.lib.turns import in_turns
 from swarmd.model.ids import RequestID, ServiceID, Version
 from swarmd.model.service import AnswerCheck, Service
 from swarmd.ports import Seconds, Timestamp
@@ -56,7 +57,8 @@ class ReleaseVerdicts:
         """Run until cancelled."""
         unwatch = self._store.watch(self._on_change)
         try:
-            self._on_change(None)
+            async for service_id in in_turns(list(self._store.glance().services())):
+                self._note(service_id)
             while True:
                 for service_id in list(self._services):
                     await self._judge(service_id)
@@ -65,17 +67,20 @@ class ReleaseVerdicts:
             unwatch()
 
     def _on_change(self, touched: Sequence[Touched] | None) -> None:
-        view = self._store.glance()
         if touched is None:  # any record may have changed
-            service_ids = list(view.services())
+            service_ids = list(self._store.glance().services())
         else:
             service_ids = [
                 ServiceID(change.id) for change in touched if change.kind is Kind.SERVICE
             ]
         for service_id in service_ids:
-            if (service := view.service(service_id)) and is_watched(view, service):
-                self._services.setdefault(service_id)
-                self._wakeup.ring()
+            self._note(service_id)
+
+    def _note(self, service_id: ServiceID) -> None:
+        view = self._store.glance()
+        if (service := view.service(service_id)) and is_watched(view, service):
+            self._services.setdefault(service_id)
+            self._wakeup.ring()
 
     async def _judge(self, service_id: ServiceID) -> None:
         view = self._store.view()

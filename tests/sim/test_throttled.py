@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import gc
 import json
 import logging
 
@@ -64,8 +65,10 @@ class ThrottledSwarm(Swarm):
 
 @pytest.fixture
 def swarm():
+    gc.disable()  # A daemon would be charged for ending the coroutines of earlier tests.
     made = ThrottledSwarm()
     yield made
+    gc.enable()
     made.end()
 
 

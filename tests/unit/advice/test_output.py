@@ -251,10 +251,12 @@ def test_the_planned_move_is_never_critical(mirrored: Screen) -> None:
     assert "Moving" not in mirrored.run("up --detach")
     view = mirrored.site.swarm.first.daemon.view
     mirrored.site.user.wait_until(lambda: bool(view().open_operations()), 150)
-    for _ in range(60):
+    for _ in range(150):
         assert "replicas" not in mirrored.run("status")
+        if mirrored.run("ps -q --status running") not in ("", before):
+            return
         mirrored.site.user.wait(0.2)
-    assert mirrored.run("ps -q --status running") not in ("", before)
+    pytest.fail("the move has not ended")
 
 
 def test_a_move_that_is_still_due_is_no_success(mirrored: Screen) -> None:

@@ -360,7 +360,8 @@ def test_old_facts_that_contradict_each_other_make_neither_copy_old(
         move_and_write(site, "blog_pg")
         run(site, "swarmd node update --label-rm swarmd.old-copy.blog_data h2")
         run(site, ROLLBACK)
-    run(site, "swarmd swarm update --task-history-limit 4")
+    site.stop(site.swarm.first)  # for its upgrade
+    site.start(site.swarm.first)
     assert list_hosts(site) == ["h2"]
     assert "h3 says that it has newer data of blog_db.1 than h2" in read_status(site)
     run(site, "swarmd volume rm --old-copies")

@@ -151,6 +151,7 @@ async def test_the_leader_does_other_work_while_it_compares_many_large_specs(
         return of_spec(*args)
 
     monkeypatch.setattr(fields, "of_spec", counted)
+    monkeypatch.setattr("swarmd.lib.turns.TURN_S", 0)
     async with asyncio.TaskGroup() as group:
         planning = group.create_task(plan(api, *requests))
         while not planning.done():
