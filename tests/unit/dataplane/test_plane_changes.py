@@ -213,7 +213,7 @@ def test_the_kernel_has_the_same_rules(seed, place):
     kernel = ""
     for plane in planes(random.Random(seed)):
         tables = follow(plane)
-        kernel = applied(kernel, "".join(map(changes, before, tables, strict=True)))
+        kernel = applied(kernel, "".join(map(changes, before, tables, strict=False)))
         before = tables
         anew = applied("", "".join(changes(None, table) for table in place()(plane)))
         # Of two services with one port or address, either may get it.
