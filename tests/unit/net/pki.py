@@ -20,7 +20,7 @@ def credentials(
     role: str,
     *,
     cluster_id: str = "cluster",
-    life: Timestamp = HOUR,
+    life: Timestamp = 24 * HOUR,  # It outlasts a run of all tests, which makes some at its start.
     age: Timestamp = 2 * HOUR,
 ) -> Credentials:
     now = SystemClock().wall()
