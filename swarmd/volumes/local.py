@@ -269,17 +269,17 @@ class LocalVolumes:
     async def tidy(self, is_open: Callable[[str], bool]) -> Sequence[str]:
         """Remove the new volumes of operations that have ended.
 
-        Returns the names of those that stay because a container still uses them.
+        Returns the names of all that it has found, which call for another look.  One stays while a
+        container uses it, and the engine creates one again for a container that was being created.
         """
-        in_use = []
+        found = []
         for volume in (await self._index_volumes()).values():
             run = volume.labels.get(OPERATION_LABEL)
             if run and not is_open(run) and volume.name.endswith(INCOMING_INFIX + run[-8:]):
-                if volume.running or volume.stopped:
-                    in_use.append(volume.name)
-                else:
+                found.append(volume.name)
+                if not (volume.running or volume.stopped):
                     await self._engine.remove_volume(volume.name)
-        return in_use
+        return found
 
 
 def _make_kept_name(operation: Operation, name: str) -> str:

@@ -151,8 +151,7 @@ class Runner:
             if self._operations is not None:
                 await self.transfers.folders.tidy()
                 try:
-                    still_in_use = await local.tidy(self.transfers.is_open)
-                    is_done = not still_in_use
+                    is_done = not await local.tidy(self.transfers.is_open)
                 except EngineError as error:
                     is_done = False
                     log.debug("could not remove unused volumes", extra={"reason": str(error)})

@@ -35,6 +35,7 @@ from swarmd.model.spec import (
     RestartPolicy,
     ServiceMode,
     ServiceSpec,
+    VolumeOptions,
 )
 from swarmd.model.storage.folders import is_store
 from swarmd.model.storage.operation import OPERATION_LABEL, Operation
@@ -126,6 +127,9 @@ def _build_mounts(view: View, operation: Operation, service: Service) -> Iterato
     for mount in (mount for mount in spec.mounts if not is_store(mount.source)):
         source = expanded(mount.source, spec, service, operation.slot, node)
         if mount.type == "volume" and any(volume.name == source for volume in operation.volumes):
-            yield replace(mount, source=operation.incoming(source))
+            # After a cancellation the engine may create the volume again, and the label gets it removed.
+            options = mount.volume_options or VolumeOptions()
+            options = replace(options, labels={OPERATION_LABEL: operation.run})
+            yield replace(mount, source=operation.incoming(source), volume_options=options)
         elif not source or (mount.read_only and not source.endswith(".sock")):
             yield replace(mount, source=source)
