@@ -30,12 +30,12 @@ WORLD = {
 IO = {
     "agent": "_renewals executor homes logs loop node_local observe prober pulls remote_volumes session waiting writes",
     "agent.folders": "downloads local",
-    "api": "audit connections leader listen listing remote server socket_activation",
+    "api": "audit connections leader listen remote server socket_activation",
     "api.access": "discovery gate pacing task_socket",
     "api.docker": "acme_dns log_relay swarm",
     "api.extensions": (
         "_one_write _protection history images leadership logins node_logs operations plan rebalance "
-        "receivers volumes stacks time_reset whatif"
+        "receivers volumes stacks whatif"
     ),
     "api.proxy": "events forward hijack remote_containers upstream",
     "artifacts": "backups",
